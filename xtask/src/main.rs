@@ -20,6 +20,7 @@ mod image;
 mod mutants;
 mod programs;
 mod readme;
+mod storm;
 mod suite;
 mod tidy;
 
@@ -66,6 +67,8 @@ enum Command {
     Power(Passed),
     /// Do what README says in a fresh clone; every order must arrive.
     Readme(readme::Args),
+    /// Run many seeds of the storm, built for speed; the first build takes long.
+    Storm(Passed),
     /// Compare reads of old segments from a bucket with reads from disks; root and 20 GB of disk are needed.
     Tiers(Passed),
 }
@@ -100,6 +103,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Partitions(passed) => programs::harm(root, "partitions", &passed),
         Command::Power(passed) => programs::harm(root, "power", &passed),
         Command::Readme(args) => readme::run(root, &args),
+        Command::Storm(passed) => storm::run(root, &passed),
         Command::Tiers(passed) => programs::measure(root, "tiers", &passed),
     }
 }

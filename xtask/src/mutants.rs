@@ -212,14 +212,7 @@ struct Scratch {
 
 impl Scratch {
     fn make(root: &Path) -> Result<Self> {
-        let cache = match std::env::var_os("KLAMM_CACHE") {
-            Some(cache) => PathBuf::from(cache),
-            None => {
-                let home =
-                    std::env::var_os("HOME").context("neither KLAMM_CACHE nor HOME is set")?;
-                Path::new(&home).join(".cache/klamm")
-            }
-        };
+        let cache = crate::programs::cache()?;
         let (tree, target) = (cache.join("mutants/tree"), cache.join("mutants/target"));
         let commit = git(root, &["rev-parse", "HEAD"])?;
         let text = tree.to_str().context("the cache's path is not text")?;

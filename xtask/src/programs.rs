@@ -23,8 +23,12 @@ pub(crate) struct Passed {
     pub(crate) arguments: Vec<String>,
 }
 
-/// With these nothing is tried, so nobody waits for a release build.
-const ONLY_TELLS: [&str; 4] = ["--help", "-h", "--report", "--rules"];
+impl Passed {
+    /// Whether nothing is tried with these, so that nobody has to wait for a release build.
+    pub(crate) fn only_tells(&self) -> bool {
+        self.arguments.iter().any(|it| ["--help", "-h", "--report", "--rules"].contains(&&**it))
+    }
+}
 
 /// Runs a part of `bench` that starts brokers.
 pub(crate) fn measure(root: &Path, part: &str, passed: &Passed) -> Result<()> {
@@ -42,9 +46,7 @@ pub(crate) fn measure(root: &Path, part: &str, passed: &Passed) -> Result<()> {
 pub(crate) fn harm(root: &Path, program: &str, passed: &Passed) -> Result<()> {
     let klamm = match std::env::var_os("KLAMM_BIN") {
         Some(klamm) => klamm.into(),
-        None if passed.arguments.iter().any(|it| ONLY_TELLS.contains(&it.as_str())) => {
-            "klamm".into()
-        }
+        None if passed.only_tells() => "klamm".into(),
         None => {
             crate::suite::command(root, "cargo", &["build", "--release", "-p", "klamm"])?;
             target(root).join("release/klamm")
@@ -74,4 +76,13 @@ pub(crate) fn target(root: &Path) -> PathBuf {
     let target =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
     root.join(target)
+}
+
+/// Where what is built or fetched is kept beyond a clone: `$KLAMM_CACHE`, or `~/.cache/klamm`.
+pub(crate) fn cache() -> Result<PathBuf> {
+    if let Some(cache) = std::env::var_os("KLAMM_CACHE") {
+        return Ok(cache.into());
+    }
+    let home = std::env::var_os("HOME").context("neither KLAMM_CACHE nor HOME is set")?;
+    Ok(Path::new(&home).join(".cache/klamm"))
 }

@@ -114,7 +114,7 @@ fn report(rows: &[(&str, String)]) {
     }
 }
 
-fn is_installed(tool: &str) -> bool {
+pub(crate) fn is_installed(tool: &str) -> bool {
     if tool == ROOT {
         return std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
     }

@@ -23,7 +23,7 @@ const ARTIFACTS: [&str; 7] = [
 
 /// The folders with the unpacked `common/message/*.json`, one per jar. Fetches what is missing.
 pub(super) fn fetch() -> anyhow::Result<Vec<PathBuf>> {
-    let folder = cache()?.join(format!("kafka-{KAFKA}"));
+    let folder = crate::programs::cache()?.join(format!("kafka-{KAFKA}"));
     fs::create_dir_all(&folder)?;
     let mut unpacked = Vec::new();
     for artifact in ARTIFACTS {
@@ -33,15 +33,6 @@ pub(super) fn fetch() -> anyhow::Result<Vec<PathBuf>> {
         }
     }
     Ok(unpacked)
-}
-
-/// Where fetched things live: `$KLAMM_CACHE`, or `~/.cache/klamm`.
-fn cache() -> anyhow::Result<PathBuf> {
-    if let Some(cache) = std::env::var_os("KLAMM_CACHE") {
-        return Ok(cache.into());
-    }
-    let home = std::env::var_os("HOME").context("neither KLAMM_CACHE nor HOME is set")?;
-    Ok(Path::new(&home).join(".cache/klamm"))
 }
 
 fn fetch_one(artifact: &str, folder: &Path) -> anyhow::Result<PathBuf> {
