@@ -424,10 +424,12 @@ impl Shard {
             partition.log.expire_producers(now);
             partition.log.retain(now)
         };
+        // Where all were due, what was known of producers has yet to be written.
+        if removal.is_some() || partition.borrow().log.owes_snapshots() {
+            self.list(partition);
+        }
         if let Some(removal) = removal {
             partition.borrow_mut().wake_all();
-            // Where all were due, what was known of producers has yet to be written.
-            self.list(partition);
             self.remove(partition, removal);
         }
     }

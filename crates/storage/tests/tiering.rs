@@ -220,6 +220,58 @@ fn an_active_segment_is_sealed_when_it_is_old_and_copied_with_its_producers() {
     assert_eq!(read_all(&mut house, &bucket, 0), expected);
 }
 
+/// Two batches of one producer, of which another replica has told the bucket.
+fn followed_into_the_bucket() -> House {
+    let (mut leader, mut follower) = (House::new(tiered()), House::new(tiered()));
+    for house in [&mut leader, &mut follower] {
+        house.append(&House::batch(&["first"], NOW_MS).producer(4, 0, 0));
+        house.append(&House::batch(&["second"], NOW_MS).producer(4, 0, 1));
+    }
+    assert!(leader.log.seal(0, later()));
+    leader.flush();
+    let mut bucket = Bucket::default();
+    bucket.copy_all(&mut leader, 1000);
+    follower.tier = Some(bucket.tier());
+    follower.log.set_tiered(follower.tier.as_ref());
+    follower
+}
+
+/// Removes what retention lets go of, kills the process, and sends the producer's last batch again.
+fn retain_and_kill(mut house: House) -> House {
+    if let Some(removal) = house.log.retain(later()) {
+        house.checkpoint();
+        removal.run().unwrap();
+    }
+    let (mut house, _) = house.kill().unwrap();
+    let again = House::batch(&["second"], NOW_MS).producer(4, 0, 1);
+    assert!(house.admit(&again).unwrap().is_duplicate);
+    house
+}
+
+#[test]
+fn a_segment_stays_here_until_its_producers_are_on_disk() {
+    let mut house = followed_into_the_bucket();
+    assert!(
+        house.log.retain(later()).is_none(),
+        "it is closed, and its producers wait for a flush"
+    );
+    let mut flush = house.log.flush_job().unwrap();
+    assert!(house.log.retain(later()).is_none(), "the flush has not ended");
+    house.log.flushed(flush.run().unwrap());
+    assert_eq!(retain_and_kill(house).log.local_start(), 2);
+}
+
+#[test]
+fn producers_that_a_kill_has_kept_off_the_disk_are_written_after_the_start() {
+    let mut house = followed_into_the_bucket();
+    house.flush();
+    assert!(house.log.seal(0, later()));
+    let (house, _) = house.kill().unwrap();
+    let mut house = retain_and_kill(house);
+    house.flush();
+    assert_eq!(retain_and_kill(house).log.local_start(), 2);
+}
+
 /// It would else be on this disk alone for as long as a clock was ahead.
 #[test]
 fn a_segment_from_the_future_is_sealed_at_once() {
@@ -408,9 +460,9 @@ fn a_replica_knows_who_led_though_nothing_of_that_is_left_here() {
     bucket.copy_all(&mut leader, 1000);
     follower.tier = leader.tier;
     follower.log.set_tiered(follower.tier.as_ref());
-    let removal = follower.log.retain(later()).expect("the bucket has it");
+    assert!(follower.log.retain(later()).is_none(), "its segment is closed first");
     follower.flush();
-    removal.run().unwrap();
+    follower.log.retain(later()).expect("the bucket has it").run().unwrap();
     let (mut follower, _) = follower.kill().unwrap();
     assert_eq!(follower.log.epochs(), leader.log.epochs());
     assert_eq!(read_all(&mut follower, &bucket, 0), read_all(&mut leader, &bucket, 0));

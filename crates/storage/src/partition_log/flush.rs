@@ -37,7 +37,7 @@ impl PartitionLog {
 
     /// Takes note of a flush; returns [`PartitionLog::flushed_offset`].
     pub fn flushed(&mut self, ticket: FlushTicket) -> Offset {
-        self.unsynced.in_flight = false;
+        (self.unsynced.in_flight, self.unsynced.snapshot_in_flight) = (false, None);
         let active = self.segments.back().map(|active| active.base);
         for flushed in ticket.segments {
             let found = self.segments.binary_search_by_key(&flushed.base, |segment| segment.base);
@@ -102,6 +102,12 @@ impl PartitionLog {
         self.unsynced.epochs && !self.segments.is_empty() && !can_wait
     }
 
+    /// The producer snapshots up to this offset are on disk. That of a segment's end is written by the flush that comes after.
+    pub(super) fn noted_offset(&self) -> Offset {
+        let owed = self.unsynced.snapshots.first().map(|(offset, _)| *offset);
+        self.unsynced.snapshot_in_flight.or(owed).map_or(Offset::MAX, |offset| offset - 1)
+    }
+
     fn snapshot_producers(&mut self) {
         let end = self.state.end();
         self.unsynced.snapshots.push((end, snapshot::encode(&self.producers)));
@@ -150,6 +156,7 @@ impl PartitionLog {
             self.owes_epochs() || (seals_all && self.unsynced.epochs && !self.segments.is_empty());
         self.unsynced.in_flight = true;
         let unsynced = &mut self.unsynced;
+        unsynced.snapshot_in_flight = unsynced.snapshots.first().map(|(offset, _)| *offset);
         if writes_epochs {
             (unsynced.epochs, unsynced.has_epochs_file) = (false, true);
         }

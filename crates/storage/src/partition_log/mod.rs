@@ -101,6 +101,8 @@ struct Unsynced {
     snapshots: Vec<(Offset, Vec<u8>)>,
     /// A job is out.
     in_flight: bool,
+    /// The offset of the first producer snapshot that this job writes.
+    snapshot_in_flight: Option<Offset>,
     /// The log's end when the last producer snapshot was taken.
     snapshot_end: Offset,
     /// Bytes appended since.
@@ -120,6 +122,8 @@ pub(crate) struct Parts {
     pub recovery_point: Offset,
     pub cleaned: Option<Offset>,
     pub snapshot_end: Offset,
+    /// Producer snapshots that the folder lacks: offset and content, ascending.
+    pub owed_snapshots: Vec<(Offset, Vec<u8>)>,
     /// The epochs on disk are not those in memory.
     pub epochs_changed: bool,
     pub has_epochs_file: bool,
@@ -219,6 +223,7 @@ impl PartitionLog {
                 has_epochs_file: parts.has_epochs_file,
                 folder: parts.names_unsynced,
                 names: parts.names_unsynced,
+                snapshots: parts.owed_snapshots,
                 snapshot_end: parts.snapshot_end,
                 ..Unsynced::default()
             },

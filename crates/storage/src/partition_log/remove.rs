@@ -9,7 +9,7 @@ use crate::segment::{Segment, name};
 
 impl PartitionLog {
     /// Plans retention and lets go of segments that are due; the start moves. `None` if none is. Run the
-    /// job on `Pool::Files`, after the checkpoints were written.
+    /// job on `Pool::Files`, after the checkpoints were written. Flush the log if it [`Self::owes_snapshots`] then.
     pub fn retain(&mut self, now: Now) -> Option<RemoveJob> {
         self.is_due = false;
         let (facts, copied) = (self.facts(), self.tiered);
@@ -25,7 +25,11 @@ impl PartitionLog {
             return None;
         }
         self.state.advance_start(plan.start);
-        self.let_go(plan.segments)
+        // What is in the bucket is still in the log. After a start nothing tells who wrote it but the snapshot where the next
+        // segment begins: without that, a batch that is sent again would be taken for new.
+        let (start, noted) = (self.state.start(), self.noted_offset());
+        let due = self.segments.iter().zip(self.segments.iter().skip(1)).take(plan.segments);
+        self.let_go(due.take_while(|(one, next)| one.end <= start || next.base <= noted).count())
     }
 
     /// Moves the start forward (DeleteRecords, or the leader's start), at most to the high watermark, and

@@ -136,7 +136,8 @@ impl PartitionLog {
         (from < to).then_some(from..to)
     }
 
-    /// Whether segments wait for a flush to note what was known of producers at their ends: they are not copied before.
+    /// Whether segments wait for a flush to note what was known of producers at their ends: before that they are not copied, and do
+    /// not leave this disk for the bucket.
     pub fn owes_snapshots(&self) -> bool {
         !self.unsynced.snapshots.is_empty()
     }
@@ -164,9 +165,7 @@ impl PartitionLog {
         if self.failure.is_some() {
             return None;
         }
-        // What was known of producers at a segment's end is written by the flush that comes after.
-        let is_noted = !self.owes_snapshots() && !self.unsynced.in_flight;
-        let flushed = self.recovery_point - Offset::from(!is_noted);
+        let flushed = self.recovery_point.min(self.noted_offset());
         let bound = self.last_stable_offset().min(flushed);
         let done = self.tiered.max(self.state.start());
         let first = self.segments.partition_point(|segment| segment.end <= done);

@@ -160,7 +160,7 @@ impl PartitionLog {
                 &self.segments,
                 self.heard_ms,
             )?;
-            self.producers = loaded.producers;
+            (self.producers, self.unsynced.snapshots) = (loaded.producers, loaded.owed);
             self.producers.commit(self.state.high_watermark());
             self.producer_share.fit(&mut self.producers);
         }

@@ -97,6 +97,7 @@ pub(crate) fn empty(
         segments: VecDeque::new(),
         recovery_point: start,
         snapshot_end: start,
+        owed_snapshots: Vec::new(),
         epochs_changed: false,
         has_epochs_file: false,
         names_unsynced: false,
@@ -175,7 +176,8 @@ pub(crate) fn open(mut opening: Opening<'_>) -> Result<(Parts, Recovered), OpenE
         // Not raised to the start: what lies below it may be torn, and is in the same file.
         recovery_point: safe.min(end),
         cleaned: opening.cleaned.map(|cleaned| cleaned.min(end)),
-        snapshot_end: loaded.from,
+        snapshot_end: loaded.owed.last().map_or(loaded.from, |(offset, _)| *offset),
+        owed_snapshots: loaded.owed,
         epochs_changed,
         has_epochs_file,
         // One without records may have been made a moment before the end: nothing else tells that its name is on disk.

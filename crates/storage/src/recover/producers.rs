@@ -24,6 +24,9 @@ pub(crate) struct Loaded {
     pub producers: Producers,
     /// The snapshot's offset, or where the replay began without one.
     pub from: Offset,
+    /// Snapshots for the segments that begin beyond it, which a kill has kept from being written, or which are damaged: offset
+    /// and content, ascending.
+    pub owed: Vec<(Offset, Vec<u8>)>,
 }
 
 /// Loads the newest snapshot of `snapshots` that can be read, and replays what the segments hold beyond
@@ -38,13 +41,14 @@ pub(crate) fn load_producers(
     let mut loaded = Loaded {
         producers: Producers::default(),
         from: segments.front().map_or(0, |first| first.base),
+        owed: Vec::new(),
     };
     for offset in snapshots.iter().rev() {
         let path = name::file(dir, *offset, name::SNAPSHOT);
         let decoded = disk.read(&path).map(|bytes| snapshot::decode(&bytes, now_ms))?;
         match decoded {
             Ok(producers) => {
-                loaded = Loaded { producers, from: *offset };
+                (loaded.producers, loaded.from) = (producers, *offset);
                 break;
             }
             Err(problem) => {
@@ -67,6 +71,9 @@ fn replay(
     now_ms: i64,
 ) -> io::Result<()> {
     for segment in segments.iter().filter(|segment| segment.end > loaded.from) {
+        if segment.base > loaded.from {
+            loaded.owed.push((segment.base, snapshot::encode(&loaded.producers)));
+        }
         let relative = loaded.from - segment.base;
         let position = position_of(disk, dir, segment, relative)?;
         walk(disk, dir, segment, position, |header, marker| {
