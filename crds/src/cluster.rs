@@ -530,6 +530,7 @@ reasons! {
         Soaking: "All brokers run a new version that is not final yet: the way back is open.",
         Fenced: "A broker is kept stopped, as somebody asked; the others serve.",
         ForcedDelete: "A broker's pod was deleted while it ran: nobody was asked whether it could be missed.",
+        AcceptedRisk: "A broker is restarted although partitions need it: they have no replica to spare, so waiting would not help.",
         BucketAnswers: "The bucket does what the brokers ask of it.",
         BucketFails: "The bucket does not do what the brokers ask of it: old segments stay on their disks.",
         NodeLost: "A machine does not answer, and its broker cannot run elsewhere before that is known to be over.",

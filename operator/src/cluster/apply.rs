@@ -5,7 +5,10 @@ use crds::{Cluster, Key, Kind};
 
 use super::{Outcome, Plan, Refused, Step};
 use crate::kafka::{AdminError, HarmFacts, HarmKind, Refusal, RestartVerdict};
-use crate::platform::{Platform, PlatformError};
+use crate::platform::{Event, Platform, PlatformError, RunningNode};
+
+/// How many partitions a warning names of each kind; an Event has 1,024 characters.
+const NAMED_MAX: usize = 8;
 
 /// Carries out `plan`, up to the first step that fails.
 pub async fn apply(cluster: &Cluster, plan: &Plan, platform: &dyn Platform) -> Outcome {
@@ -49,7 +52,11 @@ async fn carry_out(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> R
         Step::Run(count) => platform.run_brokers(cluster, *count).await?,
         Step::Stop => platform.stop_brokers(cluster).await?,
         Step::Release => platform.release(&key).await?,
-        Step::Restart(node) => platform.restart_node(cluster, node).await?,
+        Step::Restart(node) => {
+            let warning = warning(&key, node, platform).await;
+            platform.restart_node(cluster, node).await?;
+            warning.into_iter().for_each(|it| platform.emit(it));
+        }
         Step::CheckSettings(settings) => match admin()?.check_settings(settings.clone()).await {
             // Who cannot be asked may be in need of what is declared now.
             Ok(()) | Err(AdminError::Unreachable(_)) => {}
@@ -101,6 +108,41 @@ async fn carry_out(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> R
     Ok(())
 }
 
+/// What people are told when a node that serves is restarted. No restart waits for it: whether it may go was decided before.
+async fn warning(about: &Key, node: &RunningNode, platform: &dyn Platform) -> Option<Event> {
+    let admin = platform.admin(about).ok().filter(|_| node.is_ready)?;
+    let risk = accepted(&admin.restart_check(node.id).await.ok()?)?;
+    Some(Event {
+        about: about.clone(),
+        is_warning: true,
+        reason: ClusterReason::AcceptedRisk.as_str().to_owned(),
+        message: format!(
+            "while {} is restarted, {risk}; hint: give such topics more replicas than min.insync.replicas",
+            node.pod
+        ),
+    })
+}
+
+/// The partitions that go without a node at each of its restarts, by name; nothing if none does.
+fn accepted(verdict: &RestartVerdict) -> Option<String> {
+    let harms = verdict.harms.iter().filter(|harm| harm.is_accepted).filter_map(|harm| {
+        let what = match harm.kind {
+            HarmKind::Unavailable => "nobody leads",
+            HarmKind::UnderMinIsr => "records with acks=all are refused by",
+            // A restart keeps the disk, and a quorum of one or two names no partition.
+            HarmKind::DataLoss | HarmKind::Quorum | HarmKind::Unknown => return None,
+        };
+        let named: Vec<_> =
+            harm.partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+        Some(match harm.partitions.len() - named.len() {
+            0 => format!("{what} {}", named.join(", ")),
+            more => format!("{what} {} and {more} more", named.join(", ")),
+        })
+    });
+    let harms: Vec<String> = harms.collect();
+    (!harms.is_empty()).then(|| harms.join("; "))
+}
+
 /// What would follow, as far as it is asked for; nothing if nothing would.
 fn told(verdict: &RestartVerdict, is_asked: impl Fn(&HarmFacts) -> bool) -> Option<String> {
     let harms = verdict.harms.iter().filter(|harm| is_asked(harm)).map(|harm| {
@@ -139,5 +181,40 @@ impl From<AdminError> for Failed {
             return Self::Refused(Refused { reason, message: error.to_string() });
         }
         Self::NotNow(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::TopicPartition;
+
+    use super::*;
+
+    fn harm(kind: HarmKind, is_accepted: bool, topic: &str, count: i32) -> HarmFacts {
+        let partitions = (0..count).map(|index| TopicPartition::new(topic, index)).collect();
+        HarmFacts { kind, is_accepted, partitions }
+    }
+
+    fn risk(harms: Vec<HarmFacts>) -> Option<String> {
+        accepted(&RestartVerdict { is_ok: true, harms })
+    }
+
+    #[test]
+    fn a_warning_names_the_partitions_that_have_no_replica_to_spare() {
+        let harms = vec![
+            harm(HarmKind::DataLoss, true, "alone", 2),
+            harm(HarmKind::Unavailable, true, "alone", 2),
+            harm(HarmKind::UnderMinIsr, true, "t", 11),
+        ];
+        let told = "nobody leads alone-0, alone-1; records with acks=all are refused by t-0, t-1, t-2, t-3, t-4, t-5, \
+                    t-6, t-7 and 3 more";
+        assert_eq!(risk(harms).as_deref(), Some(told));
+    }
+
+    #[test]
+    fn nobody_is_warned_of_what_waiting_would_mend_or_a_restart_does_not_do() {
+        assert_eq!(risk(Vec::new()), None);
+        assert_eq!(risk(vec![harm(HarmKind::Unavailable, false, "orders", 1)]), None);
+        assert_eq!(risk(vec![harm(HarmKind::DataLoss, true, "alone", 1)]), None);
     }
 }

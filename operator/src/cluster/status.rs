@@ -253,6 +253,7 @@ fn set_conditions(
         | R::NewerImage
         | R::Soaking
         | R::ForcedDelete
+        | R::AcceptedRisk
         | R::BucketAnswers
         | R::BucketFails => (true, false, false),
         // All that was there is there meanwhile.

@@ -50,6 +50,16 @@ fn the_smallest_cluster_renders_as_it_did() {
     expect_test::expect_file!["snapshots/three.json"].assert_eq(&(text.join("\n") + "\n"));
 }
 
+/// Or a new operator would restart every broker. The file is what the version that `e2e/previous/commit` names made of the same
+/// Cluster, with the hash of its settings; nothing writes it anew.
+#[test]
+fn a_pod_is_byte_for_byte_that_of_the_version_before() {
+    let objects = render(&three(), &known()).objects;
+    let pod = &find(&objects, "StatefulSet", "demo")["spec"]["template"];
+    let text = serde_json::to_string_pretty(pod).expect("it is JSON") + "\n";
+    assert_eq!(text, include_str!("snapshots/previous-pod.json"));
+}
+
 #[test]
 fn the_same_cluster_renders_the_same_bytes() {
     assert_eq!(render(&three(), &known()), render(&three(), &known()));
