@@ -14,7 +14,9 @@ use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
 use super::brokers;
-use super::rolls::{AFTER_A_SILENCE, PAUSE_MAX, ROLL, change, is_ready, ready_pods, until_rolled};
+use super::rolls::{
+    AFTER_A_SILENCE, PAUSE_MAX, ROLL, ROLLS, change, is_ready, ready_pods, until_rolled,
+};
 use crate::cache::run;
 use crate::process::signal_to;
 
@@ -30,7 +32,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 18,
         name: "a broker is killed during a roll, which waits for it and goes on",
-        limit: Duration::from_secs(240),
+        limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
         run: with_one_killed,
@@ -54,7 +56,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 57,
         name: "two brokers' pods are deleted at once: the second waits until the first is back",
-        limit: Duration::from_secs(400),
+        limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
         run: two_at_once,
@@ -62,7 +64,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 58,
         name: "a roll with a broker that is slow",
-        limit: Duration::from_secs(400),
+        limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
         run: with_one_slow,
@@ -70,7 +72,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         number: 59,
         name: "a broker's pod is evicted in the middle of a roll",
-        limit: Duration::from_secs(400),
+        limit: Duration::from_secs(900),
         is_smoke: false,
         needs_testbed: true,
         run: with_an_eviction,
@@ -78,8 +80,6 @@ pub(super) const ALL: &[Scenario] = &[
 ];
 
 const SOON: Duration = Duration::from_secs(20);
-/// How often each disturbance is tried.
-const TIMES: usize = 3;
 
 fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
@@ -111,19 +111,22 @@ fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
 fn with_one_killed(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
-    let before = stage.pod_uids("demo")?;
-    change(stage, 4_000_000)?;
-    let first = until("the first is restarted", ROLL, || {
-        let now = stage.pod_uids("demo")?;
-        Ok(before.iter().find(|pod| !now.contains(pod)).map(|(name, _)| name.clone()))
-    })?;
-    let victim = before.iter().map(|(name, _)| name).find(|name| **name != first);
-    stage.signal(victim.context("there are three")?, "KILL")?;
-    until("all are restarted", ROLL, || {
-        let now = stage.pod_uids("demo")?;
-        let is_new = now.len() == 3 && now.iter().all(|pod| !before.contains(pod));
-        Ok((is_new && ready_pods(stage)?.len() == 3).then_some(()))
-    })?;
+    for roll in 0..ROLLS {
+        let before = stage.pod_uids("demo")?;
+        change(stage, 4_000_000 + roll)?;
+        let first = until("the first is restarted", ROLL, || {
+            let now = stage.pod_uids("demo")?;
+            Ok(before.iter().find(|pod| !now.contains(pod)).map(|(name, _)| name.clone()))
+        })?;
+        let victim = before.iter().map(|(name, _)| name).find(|name| **name != first);
+        stage.signal(victim.context("there are three")?, "KILL")?;
+        until("all are restarted", ROLL, || {
+            let now = stage.pod_uids("demo")?;
+            let is_new = now.len() == 3 && now.iter().all(|pod| !before.contains(pod));
+            Ok((is_new && ready_pods(stage)?.len() == 3).then_some(()))
+        })?;
+        until_rolled(stage, &before)?;
+    }
     witness.end_within(stage, PAUSE_MAX)
 }
 
@@ -155,7 +158,8 @@ fn without_an_operator(stage: &mut Stage<'_>) -> Result<()> {
     witness.end_within(stage, PAUSE_MAX)
 }
 
-/// Where a roll is, as it shows while the operator is stopped.
+/// Where a roll is, as it shows while the operator is stopped. Picking a broker, looking at the others and asking the quorum
+/// leave no trace, so that they are one step to the operator that comes next; and a broker hands over by itself while it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     /// Nobody was restarted, and the lease is not taken.
@@ -282,7 +286,7 @@ fn serving(stage: &Stage<'_>) -> Result<usize> {
 fn two_at_once(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
-    for _ in 0..TIMES {
+    for _ in 0..ROLLS {
         let before = stage.pod_uids("demo")?;
         stage.kubectl(&["delete", "pod", "demo-0", "demo-1", "--wait=false"])?;
         until("both are there again", ROLL, || {
@@ -300,7 +304,7 @@ fn two_at_once(stage: &mut Stage<'_>) -> Result<()> {
 fn with_one_slow(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
-    for roll in 0..TIMES {
+    for roll in 0..ROLLS {
         let before = stage.pod_uids("demo")?;
         slowed(stage, "demo-1", || {
             change(stage, 4_000_000 + roll)?;
@@ -342,7 +346,7 @@ fn with_an_eviction(stage: &mut Stage<'_>) -> Result<()> {
         "metadata": { "name": "demo-2", "namespace": stage.namespace() },
     });
     let mut refused = 0;
-    for roll in 0..TIMES {
+    for roll in 0..ROLLS {
         let before = stage.pod_uids("demo")?;
         change(stage, 4_000_000 + roll)?;
         until("the first is away", ROLL, || Ok((ready_pods(stage)?.len() < 3).then_some(())))?;

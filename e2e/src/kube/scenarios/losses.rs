@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use super::super::evidence::OPERATOR;
 use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
-use super::{brokers, cluster, topic, until_whole};
+use super::{active_controller, brokers, cluster, topic, until_whole};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -70,8 +71,8 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 42,
-        name: "the API server is away for two minutes: brokers serve, and the operator goes on",
-        limit: Duration::from_secs(400),
+        name: "the API server is away for five minutes: brokers serve, and the same operator goes on",
+        limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
         run: without_api_server,
@@ -107,9 +108,7 @@ fn controller(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
     std::thread::sleep(Duration::from_secs(3));
-    let found = brokers(stage)?;
-    let active = found.iter().find(|it| it["controller"] == true).context("one is active")?;
-    let pod = format!("demo-{}", active["id"]);
+    let pod = active_controller(stage)?;
     stage.kubectl(&["delete", "pod", &pod, "--force", "--grace-period=0"])?;
     until("people are told what that was", SOON, || {
         let told = stage.events("demo")?;
@@ -175,8 +174,7 @@ pub(super) fn machines(stage: &Stage<'_>) -> Result<BTreeMap<String, String>> {
 /// in its network.
 pub(super) fn victim(stage: &Stage<'_>) -> Result<(String, String)> {
     let holder = stage.holder()?;
-    let operator =
-        stage.site().json(&["-n", super::super::evidence::OPERATOR, "get", "pod", &holder])?;
+    let operator = stage.site().json(&["-n", OPERATOR, "get", "pod", &holder])?;
     let its = operator["spec"]["nodeName"].as_str().unwrap_or_default().to_owned();
     let all = machines(stage)?;
     let may_go = |number: &str| number != "0" && !its.ends_with(number);
@@ -292,9 +290,10 @@ fn cut_off(stage: &mut Stage<'_>) -> Result<()> {
 fn without_api_server(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let before = stage.pod_uids("demo")?;
-    let witness = Witness::begin(stage)?;
+    let operator = || stage.process(OPERATOR, &stage.holder()?);
+    let (first, witness) = (operator()?, Witness::begin(stage)?);
     stage.site().harm(&["control-plane", "cut"])?;
-    std::thread::sleep(Duration::from_secs(120));
+    std::thread::sleep(Duration::from_secs(300));
     stage.site().harm(&["control-plane", "boot"])?;
     until("the API server answers", READY, || Ok(stage.pod_uids("demo").ok()))?;
     stage.apply(&topic("later", "partitions: 3, replicas: 3"))?;
@@ -302,6 +301,7 @@ fn without_api_server(stage: &mut Stage<'_>) -> Result<()> {
     until_whole(stage, 3)?;
     let after = stage.pod_uids("demo")?;
     ensure!(before == after, "pods were made anew: {before:?}, {after:?}");
+    ensure!(operator()? == first, "the operator was started again");
     witness.end_within(stage, Duration::from_secs(2))
 }
 

@@ -103,6 +103,13 @@ fn brokers(stage: &Stage<'_>) -> Result<Vec<Value>> {
     serde_json::from_str(&said).with_context(|| said.clone())
 }
 
+/// The pod of the Cluster `demo` whose broker is the active controller.
+fn active_controller(stage: &Stage<'_>) -> Result<String> {
+    let found = brokers(stage)?;
+    let active = found.iter().find(|it| it["controller"] == true).context("one is active")?;
+    Ok(format!("demo-{}", active["id"]))
+}
+
 /// Waits until the Cluster `demo` has so many brokers, and all serve and have what they hold.
 fn until_whole(stage: &Stage<'_>, count: usize) -> Result<Duration> {
     let begun = Instant::now();

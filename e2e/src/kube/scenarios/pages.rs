@@ -54,18 +54,22 @@ impl<'a> Person<'a> {
 
     /// Carries out the commands of a page, with these words in place of others.
     pub(super) fn follows(&self, page: &str, words: &[(&str, &str)]) -> Result<()> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations").join(page);
-        let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        let blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-        let blocks: Vec<&str> = blocks.collect();
-        ensure!(!blocks.is_empty(), "{page} has no commands");
-        for block in blocks {
-            let script =
-                words.iter().fold(block.to_owned(), |text, (from, to)| text.replace(from, to));
+        for script in commands(page, words)? {
             self.does(&script).with_context(|| format!("{page}: {script}"))?;
         }
         Ok(())
     }
+}
+
+/// The blocks of commands on a page, with these words in place of others.
+pub(super) fn commands(page: &str, words: &[(&str, &str)]) -> Result<Vec<String>> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations").join(page);
+    let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let text = words.iter().fold(text, |text, (from, to)| text.replace(from, to));
+    let blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks: Vec<String> = blocks.map(str::to_owned).collect();
+    ensure!(!blocks.is_empty(), "{page} has no commands");
+    Ok(blocks)
 }
 
 fn pages(stage: &mut Stage<'_>) -> Result<()> {

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
-use super::topic;
+use super::{active_controller, topic};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -29,7 +29,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 20,
-        name: "a topic with one replica holds no roll up",
+        name: "topics with no replica to spare hold no roll up, and a warning names their partitions",
         limit: Duration::from_secs(180),
         is_smoke: false,
         needs_testbed: true,
@@ -45,7 +45,7 @@ pub(super) const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The same while a process is paused or killed, or the operator is: what a silence costs.
 pub(super) const AFTER_A_SILENCE: Duration = Duration::from_secs(10);
 /// How often all brokers are restarted in a row.
-const ROLLS: usize = 10;
+pub(super) const ROLLS: usize = 10;
 const SOON: Duration = Duration::from_secs(20);
 
 /// Declares a setting that brokers read at their start only.
@@ -100,9 +100,12 @@ fn ten_times(stage: &mut Stage<'_>) -> Result<()> {
     let witness = Witness::begin(stage)?;
     let mut slowest = Duration::ZERO;
     for roll in 0..ROLLS {
-        let before = stage.pod_uids("demo")?;
+        let (before, active) = (stage.pod_uids("demo")?, active_controller(stage)?);
         change(stage, 4_000_000 + roll)?;
         let took = until_rolled(stage, &before).with_context(|| format!("roll {roll}"))?;
+        let by_age = ["get", "pods", "--sort-by=.metadata.creationTimestamp", "-o", "name"];
+        let pods = stage.kubectl(&by_age)?;
+        ensure!(pods.trim().ends_with(&active), "{active} was active, and not the last: {pods}");
         slowest = slowest.max(took);
     }
     stage.figure("slowest_roll_s", slowest.as_secs_f64());
@@ -154,12 +157,20 @@ fn until_healed(stage: &Stage<'_>) -> Result<()> {
 
 fn single_replica(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
-    stage.apply(&topic("alone", "partitions: 6, replicas: 1"))?;
-    stage.until_ready("topic.klamm.io", "alone", "True", SOON)?;
+    let tight = "partitions: 6, replicas: 2, config: {min.insync.replicas: \"2\"}";
+    for (name, spec) in [("alone", "partitions: 6, replicas: 1"), ("tight", tight)] {
+        stage.apply(&topic(name, spec))?;
+        stage.until_ready("topic.klamm.io", name, "True", SOON)?;
+    }
     let witness = Witness::begin(stage)?;
     let before = stage.pod_uids("demo")?;
     change(stage, 4_000_000)?;
     let took = until_rolled(stage, &before)?;
     stage.figure("roll_s", took.as_secs_f64());
-    witness.end_within(stage, AFTER_A_SILENCE)
+    let told = stage.events("demo")?;
+    let warning = told.iter().find(|it| it.starts_with("AcceptedRisk: "));
+    let warning = warning.with_context(|| format!("nobody is warned: {told:#?}"))?;
+    let names = |topic: &str| warning.contains(&format!(" {topic}-"));
+    ensure!(names("alone") && names("tight") && !names(witness::TOPIC), "{warning}");
+    witness.end_within(stage, PAUSE_MAX)
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::super::stage::until;
 use super::super::witness::{self, TOPIC, Witness};
 use super::super::{Scenario, Stage};
-use super::{brokers, cluster, klamm, topic};
+use super::{brokers, cluster, klamm, topic, until_whole};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -21,7 +21,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 22,
-        name: "three brokers become five, and the new ones get their share",
+        name: "three brokers become five, and the new ones get their share, no faster than a throttle lets them",
         limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -37,7 +37,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 24,
-        name: "five brokers that were to be three are five after all",
+        name: "five brokers that were to be three are five after all, and none of them went",
         limit: Duration::from_secs(300),
         is_smoke: false,
         needs_testbed: true,
@@ -93,6 +93,36 @@ const MOVES: Duration = Duration::from_secs(180);
 /// How long a client may wait for an acknowledgement.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
+/// A topic that takes a while to be moved: so many bytes are in each partition, and a broker copies so many per second.
+const BALLAST: &str = "ballast";
+const BALLAST_BYTES: usize = 2 << 20;
+const THROTTLE: usize = 512 << 10;
+
+/// As [`witness::prepare`], and with [`BALLAST`].
+fn prepare_heavy(stage: &Stage<'_>, brokers: u8) -> Result<()> {
+    const PARTITIONS: usize = 12;
+    let rate = format!("config: {{follower.replication.throttled.rate: \"{THROTTLE}\", ");
+    witness::prepare_with(stage, &cluster("demo", brokers).replace("config: {", &rate))?;
+    let throttled = "config: {follower.replication.throttled.replicas: \"*\"}";
+    stage.apply(&topic(BALLAST, &format!("partitions: {PARTITIONS}, replicas: 3, {throttled}")))?;
+    stage.until_ready("topic.klamm.io", BALLAST, "True", SOON)?;
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(file.path(), ("x".repeat(1023) + "\n").repeat(BALLAST_BYTES / 1024))?;
+    let path = file.path().display().to_string();
+    for index in (0..PARTITIONS).map(|it| it.to_string()) {
+        klamm(stage, &["produce", BALLAST, "-p", &index, "-z", "none", "--file", &path])?;
+    }
+    Ok(())
+}
+
+/// Who is in sync, of each partition of a topic.
+fn in_sync(stage: &Stage<'_>, topic: &str) -> Result<Vec<Vec<Value>>> {
+    let said = klamm(stage, &["topic", "describe", topic, "-o", "json"])?;
+    let found: Value = serde_json::from_str(&said)?;
+    let partitions = found["partitions"].as_array().into_iter().flatten();
+    Ok(partitions.map(|it| it["isr"].as_array().cloned().unwrap_or_default()).collect())
+}
+
 fn declare(stage: &Stage<'_>, replicas: u8) -> Result<()> {
     let patch = format!("{{\"spec\":{{\"replicas\":{replicas}}}}}");
     stage.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch]).map(drop)
@@ -126,11 +156,8 @@ fn replicas(stage: &mut Stage<'_>) -> Result<()> {
         let patch = format!("{{\"spec\":{{\"replicas\":{count}}}}}");
         stage.kubectl(&["patch", "topic.klamm.io", TOPIC, "--type=merge", "-p", &patch])?;
         until(&format!("it has {count} replicas"), MOVES, || {
-            let said = klamm(stage, &["topic", "describe", TOPIC, "-o", "json"])?;
-            let found: Value = serde_json::from_str(&said)?;
-            let partitions = found["partitions"].as_array().cloned().unwrap_or_default();
-            let has = |it: &Value| it["isr"].as_array().map(Vec::len) == Some(count);
-            Ok((!partitions.is_empty() && partitions.iter().all(has)).then_some(()))
+            let all = in_sync(stage, TOPIC)?;
+            Ok((!all.is_empty() && all.iter().all(|it| it.len() == count)).then_some(()))
         })?;
     }
     stage.until_ready("topic.klamm.io", TOPIC, "True", SOON)?;
@@ -138,16 +165,25 @@ fn replicas(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 fn more(stage: &mut Stage<'_>) -> Result<()> {
-    witness::prepare(stage, 3)?;
+    const ENOUGH: usize = 5;
+    prepare_heavy(stage, 3)?;
     let before = stage.pod_uids("demo")?;
     let witness = Witness::begin(stage)?;
     declare(stage, 5)?;
     let begun = Instant::now();
+    let mut fastest: f64 = 0.0;
     until("the new brokers have their share", MOVES, || {
-        let shares = shares(stage).unwrap_or_default();
-        Ok((shares.len() == 5 && shares.iter().all(|(_, replicas)| *replicas > 0)).then_some(()))
+        let all = in_sync(stage, BALLAST).unwrap_or_default();
+        let held = [3, 4].map(|id| all.iter().filter(|it| it.contains(&id.into())).count());
+        // A throttle holds on average: what comes first is a whole answer.
+        for count in held.into_iter().filter(|count| *count >= ENOUGH) {
+            fastest = fastest.max((count * BALLAST_BYTES) as f64 / begun.elapsed().as_secs_f64());
+        }
+        Ok(held.iter().all(|count| *count >= ENOUGH).then_some(()))
     })?;
     stage.figure("shared_s", begun.elapsed().as_secs_f64());
+    stage.figure("copied_bytes_per_s", fastest);
+    ensure!(fastest <= THROTTLE as f64 * 1.25, "a broker copied {fastest} bytes per second");
     until_at_rest(stage, 5)?;
     let after = stage.pod_uids("demo")?;
     ensure!(
@@ -176,12 +212,12 @@ fn fewer(stage: &mut Stage<'_>) -> Result<()> {
     for number in 0..10 {
         stage.until_ready("topic.klamm.io", &format!("meanwhile-{number}"), "True", SOON)?;
     }
+    until_whole(stage, 3)?;
     witness.end_within(stage, PAUSE_MAX)
 }
 
 fn after_all(stage: &mut Stage<'_>) -> Result<()> {
-    stage.lets_go_of(&["data-demo-3", "data-demo-4"]);
-    witness::prepare(stage, 5)?;
+    prepare_heavy(stage, 5)?;
     let before = stage.pod_uids("demo")?;
     let witness = Witness::begin(stage)?;
     declare(stage, 3)?;
@@ -191,13 +227,14 @@ fn after_all(stage: &mut Stage<'_>) -> Result<()> {
         Ok(brokers.iter().any(|it| it["state"] == "Leaving").then_some(()))
     })?;
     declare(stage, 5)?;
-    until("all of them hold something again", MOVES, || {
-        let shares = shares(stage).unwrap_or_default();
-        Ok((shares.len() == 5 && shares.iter().all(|(_, replicas)| *replicas > 0)).then_some(()))
+    until("all of them hold something, and take more", MOVES, || {
+        let all = brokers(stage).unwrap_or_default();
+        let stays = |it: &Value| it["replicas"] != 0 && it["cordoned"] == false;
+        Ok((all.len() == 5 && all.iter().all(stays)).then_some(()))
     })?;
     until_at_rest(stage, 5)?;
     let after = stage.pod_uids("demo")?;
-    stage.figure("stayed", before.iter().filter(|pod| after.contains(pod)).count() as f64);
+    ensure!(before == after, "somebody went: {before:?}, {after:?}");
     witness.end_within(stage, PAUSE_MAX)
 }
 
@@ -292,8 +329,14 @@ fn volumes(stage: &mut Stage<'_>) -> Result<()> {
 fn hibernates(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let file = tempfile::NamedTempFile::new()?;
-    std::fs::write(file.path(), "before the winter\n")?;
-    klamm(stage, &["produce", TOPIC, "--file", &file.path().display().to_string()])?;
+    let send = |line: &str| {
+        std::fs::write(file.path(), line)?;
+        klamm(stage, &["produce", TOPIC, "-p", "0", "--file", &file.path().display().to_string()])
+    };
+    let by_group = ["consume", TOPIC, "--group", "bears", "--exit-at-end"];
+    send("in autumn\n")?;
+    klamm(stage, &by_group)?;
+    send("before the winter\n")?;
     let sleeps = |is_so: bool| {
         let patch = format!("{{\"spec\":{{\"hibernated\":{is_so}}}}}");
         stage.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch])
@@ -307,6 +350,8 @@ fn hibernates(stage: &mut Stage<'_>) -> Result<()> {
     stage.figure("resumed_s", took.as_secs_f64());
     ensure!(took <= Duration::from_secs(30), "it took {took:?}");
     let read = klamm(stage, &["consume", TOPIC, "--exit-at-end"])?;
-    ensure!(read == "before the winter\n", "{read:?}");
+    ensure!(read == "in autumn\nbefore the winter\n", "{read:?}");
+    let read = klamm(stage, &by_group)?;
+    ensure!(read == "before the winter\n", "the group did not go on where it was: {read:?}");
     Ok(())
 }

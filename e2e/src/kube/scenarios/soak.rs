@@ -9,7 +9,7 @@ use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
 use super::rolls::{change, until_rolled};
-use super::{WHOLE, brokers, cluster, klamm, topic, until_whole};
+use super::{WHOLE, active_controller, cluster, klamm, topic, until_whole};
 use crate::process::memory;
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
@@ -105,9 +105,7 @@ fn happens(stage: &Stage<'_>, round: usize) -> Result<&'static str> {
             "the fourth broker left"
         }
         5 => {
-            let found = brokers(stage)?;
-            let active = found.iter().find(|it| it["controller"] == true);
-            let pod = format!("demo-{}", active.context("one is active")?["id"]);
+            let pod = active_controller(stage)?;
             stage.kubectl(&["delete", "pod", &pod, "--force", "--grace-period=0"])?;
             "the active controller's pod was deleted"
         }

@@ -6,12 +6,13 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 
 use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
+use super::pages::{Person, commands};
 use super::rolls::{PAUSE_MAX, until_rolled};
 use super::{klamm_inside, topic};
 use crate::cache;
@@ -65,14 +66,18 @@ fn after_the_one_before(
     done.and(site.install(None))
 }
 
-fn image(stage: &Stage<'_>, image: &str) -> Result<()> {
-    let patch = format!("{{\"spec\":{{\"image\":\"{image}\"}}}}");
-    stage.kubectl(&["patch", KIND, "demo", "--type=merge", "-p", &patch]).map(drop)
+/// What `docs/operations/upgrade.md` has a person type: for the operator, the brokers, the way back, and the end.
+fn page() -> Result<[String; 4]> {
+    // Both versions have one number here: that of before has another tag, by a value that Helm would keep.
+    let words = [("klamm:0.1.0", PREVIOUS), ("--wait", "--wait --reset-values")];
+    let found = commands("upgrade.md", &words)?;
+    found.try_into().map_err(|found| anyhow!("the page has other steps: {found:#?}"))
 }
 
 /// Installs this version's operator, and gives the image that it offers to the brokers.
 fn upgrade_operator(stage: &Stage<'_>) -> Result<String> {
-    stage.site().install(None)?;
+    let [operator, ..] = page()?;
+    Person::new(stage)?.does(&operator)?;
     until("the brokers' upgrade is offered", SOON, || {
         let found = stage.get(KIND, "demo")?;
         let mut conditions = found["status"]["conditions"].as_array().into_iter().flatten();
@@ -112,9 +117,10 @@ fn brokers(stage: &mut Stage<'_>) -> Result<()> {
         Ok(all.as_array().into_iter().flatten().map(|it| it["finalized"].clone()).collect())
     };
     let before = finalized(&levels(stage)?)?;
-    for next in [&offered, PREVIOUS, &offered] {
+    let ([_, forth, back, end], person) = (page()?, Person::new(stage)?);
+    for (next, script) in [(&*offered, &forth), (PREVIOUS, &back), (&offered, &forth)] {
         let pods = stage.pod_uids("demo")?;
-        image(stage, next)?;
+        person.does(script)?;
         until_rolled(stage, &pods).with_context(|| next.to_owned())?;
         let run = stage.kubectl(&[
             "get",
@@ -125,6 +131,7 @@ fn brokers(stage: &mut Stage<'_>) -> Result<()> {
         ensure!(run.split(' ').all(|it| it == next), "not all run {next}: {run}");
         ensure!(finalized(&levels(stage)?)? == before, "nobody has ended the upgrade");
     }
-    klamm_inside(stage, &["cluster", "finalize"])?;
+    person.does(&end)?;
+    drop(person);
     witness.end_within(stage, PAUSE_MAX)
 }
