@@ -10,6 +10,7 @@ import (
 	"errors"
 	"io"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"strconv"
@@ -71,7 +72,24 @@ func connect(brokers string, options ...kgo.Opt) *kgo.Client {
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 		kgo.MetadataMaxAge(refresh),
 		kgo.RequestTimeoutOverhead(overhead),
-		kgo.DialTimeout(dial))...)
+		kgo.Dialer(reach))...)
+}
+
+// reach connects within `dial` of knowing where to. A name takes longer on Kubernetes, several questions to its DNS: were
+// they to share that time, a client on a busy machine would never get through, and keep the DNS busy with trying.
+func reach(ctx context.Context, network, address string) (net.Conn, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	asking, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	found, err := net.DefaultResolver.LookupIP(asking, "ip4", host)
+	if err != nil {
+		return nil, err
+	}
+	dialer := net.Dialer{Timeout: dial}
+	return dialer.DialContext(ctx, network, net.JoinHostPort(found[0].String(), port))
 }
 
 func open(brokers string, options ...kgo.Opt) *kgo.Client {
