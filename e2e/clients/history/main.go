@@ -86,7 +86,8 @@ func reach(ctx context.Context, network, address string) (net.Conn, error) {
 	defer cancel()
 	found, err := net.DefaultResolver.LookupIP(asking, "ip4", host)
 	if err != nil {
-		return nil, err
+		// As a dialer says it: the client tries again after that, and gives records up after an error that it does not know.
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
 	dialer := net.Dialer{Timeout: dial}
 	return dialer.DialContext(ctx, network, net.JoinHostPort(found[0].String(), port))
