@@ -120,6 +120,7 @@ fn with_one_killed(stage: &mut Stage<'_>) -> Result<()> {
         })?;
         let victim = before.iter().map(|(name, _)| name).find(|name| **name != first);
         stage.signal(victim.context("there are three")?, "KILL")?;
+        // Two are away now, which `until_rolled` would take for the operator's fault.
         until("all are restarted", ROLL, || {
             let now = stage.pod_uids("demo")?;
             let is_new = now.len() == 3 && now.iter().all(|pod| !before.contains(pod));
