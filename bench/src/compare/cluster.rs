@@ -1,6 +1,9 @@
 //! Three brokers of one product as a contestant, in one memory group.
+//!
+//! They are halted between their turns: three of Kafka's take a tenth of a slow machine while they rest.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Result;
 use e2e::cluster::{Cluster, Product, Spec};
@@ -13,8 +16,13 @@ use crate::load::Target;
 const BROKERS: i32 = 3;
 /// Each broker gets what a contestant of one broker gets.
 const SHARES: u64 = 3;
+/// A topic that stays, and shows whether all brokers take part.
+const WITNESS: &str = "witness";
+/// Brokers that were halted find all their timers run out. By then they have said so, and elected a controller: before,
+/// they would tell that all is as they left it.
+const WAKING: Duration = Duration::from_secs(10);
 
-/// Three brokers.
+/// Three brokers, which rest at first.
 pub(crate) struct Trio {
     name: &'static str,
     cluster: Cluster,
@@ -41,7 +49,14 @@ impl Trio {
             prefix: group.prefix(),
             machines: None,
         })?;
-        Ok(Self { name, cluster, _group: group })
+        cluster.create_topic(WITNESS, BROKERS)?;
+        let mut trio = Self { name, cluster, _group: group };
+        trio.rest()?;
+        Ok(trio)
+    }
+
+    fn halt(&mut self, halted: bool) -> Result<()> {
+        self.cluster.ids().into_iter().try_for_each(|id| self.cluster.halt(id, halted))
     }
 }
 
@@ -52,5 +67,15 @@ impl Contestant for Trio {
 
     fn target(&self, topic: &str, partitions: i32) -> Result<Target> {
         Target::of(&self.cluster, topic, partitions)
+    }
+
+    fn wake(&mut self) -> Result<()> {
+        self.halt(false)?;
+        std::thread::sleep(WAKING);
+        self.cluster.settle(WITNESS).map(drop)
+    }
+
+    fn rest(&mut self) -> Result<()> {
+        self.halt(true)
     }
 }

@@ -1,9 +1,9 @@
 //! Klamm and Apache Kafka side by side, in one run, with the floor beside them.
 //!
-//! Both run all the time in memory groups of equal size and take turns in the order ABBA: the same
+//! Both are started once, in memory groups of equal size, and take turns in the order ABBA: the same
 //! generator, the same fixed bytes, each record verified when it is read back. What Kafka's virtual
 //! machine still has to compile is paid for by a warm-up. A pair during which others used more than a
-//! twentieth of the machine does not count (a tenth with three brokers each: Kafka's use that much while they rest),
+//! twentieth of the machine does not count (a tenth with three brokers each, which leave no core to others),
 //! and fewer than five pairs give no ratio.
 
 mod cgroup;
@@ -117,6 +117,16 @@ trait Contestant {
 
     /// A topic of theirs.
     fn target(&self, topic: &str, partitions: i32) -> Result<Target>;
+
+    /// Before their turn; once this ends, they serve.
+    fn wake(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// After their turn.
+    fn rest(&mut self) -> Result<()> {
+        Ok(())
+    }
 }
 
 impl Contestant for Peer {
@@ -180,7 +190,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             warm_up(args, peer).with_context(|| format!("{}'s warm-up", peer.name))?;
         }
         for mode in MODES.iter().filter(|mode| wanted(mode.name)) {
-            let pairs = pairs(args, *mode, &klamm, &kafka)?;
+            let pairs = pairs(args, *mode, &mut klamm, &mut kafka)?;
             println!("\n### {}\n\n{}", mode.name, verdict::table(&pairs)?);
         }
         klamm.kill()?;
@@ -200,12 +210,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Three brokers each.
 fn clusters(args: &Args) -> Result<()> {
-    let klamm = Trio::klamm(&args.klamm, args.memory)?;
-    let kafka = Trio::kafka(args.memory)?;
-    for peer in [&klamm, &kafka] {
+    let mut klamm = Trio::klamm(&args.klamm, args.memory)?;
+    let mut kafka = Trio::kafka(args.memory)?;
+    for peer in [&mut klamm, &mut kafka] {
         warm_up(args, peer).with_context(|| format!("{}'s warm-up", peer.name()))?;
     }
-    let pairs = pairs(args, REPLICAS, &klamm, &kafka)?;
+    let pairs = pairs(args, REPLICAS, &mut klamm, &mut kafka)?;
     println!("\n### cluster\n\n{}", verdict::table(&pairs)?);
     Ok(())
 }
@@ -226,25 +236,26 @@ fn starts(args: &Args, jars: &Kafka, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-fn warm_up(args: &Args, peer: &impl Contestant) -> Result<()> {
+fn warm_up(args: &Args, peer: &mut impl Contestant) -> Result<()> {
     println!("{} warms up with {} GB", peer.name(), WARM_UP_BYTES / GB);
+    peer.wake()?;
     let target = peer.target("warm-up", args.partitions)?;
     load::prepare_topic(&target, &settings(None))?;
     let produced = load::produce(&bulk(&target, WARM_UP_BYTES))?;
     load::fetch(&whole(&target, produced.records))?;
     load::delete_topic(&target)?;
     std::thread::sleep(DELETE_DELAY);
-    Ok(())
+    peer.rest()
 }
 
 /// Takes turns until enough pairs count.
 fn pairs<C: Contestant>(
     args: &Args,
     mode: Mode,
-    klamm: &C,
-    kafka: &C,
+    klamm: &mut C,
+    kafka: &mut C,
 ) -> Result<Vec<(Round, Round)>> {
-    let turn = |peer: &C, setting| {
+    let turn = |peer: &mut C, setting| {
         println!("{}: the turn of {}", mode.name, peer.name());
         round(args, mode, peer, setting).with_context(|| format!("{}'s turn", peer.name()))
     };
@@ -281,7 +292,13 @@ fn pairs<C: Contestant>(
 }
 
 /// One turn: bulk in, all of it out again and verified, single records; then the topics are gone.
-fn round(args: &Args, mode: Mode, peer: &impl Contestant, setting: Option<&str>) -> Result<Round> {
+fn round(
+    args: &Args,
+    mode: Mode,
+    peer: &mut impl Contestant,
+    setting: Option<&str>,
+) -> Result<Round> {
+    peer.wake()?;
     let bulk_target = peer.target("bulk", args.partitions)?;
     load::prepare_topic(&bulk_target, &settings(setting))?;
     let produce = load::produce(&bulk(&bulk_target, args.bytes))?;
@@ -310,6 +327,7 @@ fn round(args: &Args, mode: Mode, peer: &impl Contestant, setting: Option<&str>)
     // Just before the other's turn, so that it gets the pages.
     load::delete_topic(&bulk_target)?;
     std::thread::sleep(DELETE_DELAY);
+    peer.rest()?;
     Ok(Round { mode: mode.name, peer: peer.name(), produce, fetch, small, latency })
 }
 
