@@ -13,10 +13,10 @@ use super::super::evidence::OPERATOR;
 use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
-use super::brokers;
 use super::rolls::{
     AFTER_A_SILENCE, PAUSE_MAX, ROLL, ROLLS, change, is_ready, ready_pods, until_rolled,
 };
+use super::{are_in_sync, brokers};
 use crate::cache::run;
 use crate::process::signal_to;
 
@@ -77,6 +77,14 @@ pub(super) const ALL: &[Scenario] = &[
         needs_testbed: true,
         run: with_an_eviction,
     },
+    Scenario {
+        number: 71,
+        name: "a broker is killed while another is being restarted: clients wait for one of them, and nothing is lost",
+        limit: Duration::from_secs(900),
+        is_smoke: false,
+        needs_testbed: true,
+        run: with_a_second_killed,
+    },
 ];
 
 const SOON: Duration = Duration::from_secs(20);
@@ -108,19 +116,45 @@ fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
     witness.end_within(stage, AFTER_A_SILENCE)
 }
 
+/// Begins a roll. Gives the pods of before once the first is gone, and the name of one of the other two, in turn.
+fn begin_roll(stage: &Stage<'_>, roll: usize) -> Result<(Vec<(String, String)>, String)> {
+    let before = stage.pod_uids("demo")?;
+    change(stage, 4_000_000 + roll)?;
+    let other = until("the first is restarted", ROLL, || {
+        let now = stage.pod_uids("demo")?;
+        let (old, gone): (Vec<_>, Vec<_>) = before.iter().partition(|pod| now.contains(pod));
+        Ok(old.get(roll % 2).filter(|_| !gone.is_empty()).map(|(name, _)| name.clone()))
+    })?;
+    Ok((before, other))
+}
+
+/// The kill comes just before the operator would go on to the second broker: were two away, it would be its fault.
 fn with_one_killed(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
     for roll in 0..ROLLS {
-        let before = stage.pod_uids("demo")?;
-        change(stage, 4_000_000 + roll)?;
-        let first = until("the first is restarted", ROLL, || {
-            let now = stage.pod_uids("demo")?;
-            Ok(before.iter().find(|pod| !now.contains(pod)).map(|(name, _)| name.clone()))
-        })?;
-        let victim = before.iter().map(|(name, _)| name).find(|name| **name != first);
-        stage.signal(victim.context("there are three")?, "KILL")?;
-        // Two are away now, which `until_rolled` would take for the operator's fault.
+        let operator = stage.process(OPERATOR, &stage.holder()?)?;
+        let (before, victim) = begin_roll(stage, roll)?;
+        signal_to(operator, "STOP")?;
+        let killed = until("the first is back", ROLL, || {
+            Ok((ready_pods(stage)?.len() == 3 && are_in_sync(stage, 3)).then_some(()))
+        })
+        .and_then(|()| stage.signal(&victim, "KILL"));
+        signal_to(operator, "CONT")?;
+        killed?;
+        until_rolled(stage, &before).with_context(|| format!("roll {roll}"))?;
+    }
+    witness.end_within(stage, PAUSE_MAX)
+}
+
+/// Two of three are away, which no operator can prevent: nothing is acknowledged until a kubelet has started one.
+fn with_a_second_killed(stage: &mut Stage<'_>) -> Result<()> {
+    witness::prepare(stage, 3)?;
+    let witness = Witness::begin(stage)?;
+    for roll in 0..ROLLS {
+        let (before, victim) = begin_roll(stage, roll)?;
+        stage.signal(&victim, "KILL")?;
+        // `until_rolled` would take two that are away for the operator's fault.
         until("all are restarted", ROLL, || {
             let now = stage.pod_uids("demo")?;
             let is_new = now.len() == 3 && now.iter().all(|pod| !before.contains(pod));
@@ -128,7 +162,7 @@ fn with_one_killed(stage: &mut Stage<'_>) -> Result<()> {
         })?;
         until_rolled(stage, &before)?;
     }
-    witness.end_within(stage, PAUSE_MAX)
+    witness.end_within(stage, AFTER_A_SILENCE)
 }
 
 fn without_an_operator(stage: &mut Stage<'_>) -> Result<()> {

@@ -113,14 +113,17 @@ fn active_controller(stage: &Stage<'_>) -> Result<String> {
 /// Waits until the Cluster `demo` has so many brokers, and all serve and have what they hold.
 fn until_whole(stage: &Stage<'_>, count: usize) -> Result<Duration> {
     let begun = Instant::now();
-    until("all brokers are in sync", WHOLE, || {
-        let brokers = brokers(stage).unwrap_or_default();
-        let is_whole = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
-        Ok((brokers.len() == count && brokers.iter().all(is_whole)).then_some(()))
-    })
-    .with_context(|| format!("{:?}", brokers(stage)))?;
+    until("all brokers are in sync", WHOLE, || Ok(are_in_sync(stage, count).then_some(())))
+        .with_context(|| format!("{:?}", brokers(stage)))?;
     stage.until_ready("cluster.klamm.io", "demo", "True Available", WHOLE)?;
     Ok(begun.elapsed())
+}
+
+/// Whether the quorum says that there are so many brokers, and that each serves and has all its replicas in sync.
+fn are_in_sync(stage: &Stage<'_>, count: usize) -> bool {
+    let brokers = brokers(stage).unwrap_or_default();
+    let is_whole = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
+    brokers.len() == count && brokers.iter().all(is_whole)
 }
 
 /// What `klamm` says, asked of the Cluster `demo`.
