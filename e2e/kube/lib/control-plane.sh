@@ -24,6 +24,18 @@ control_plane_run() {
   storage_provision
 }
 
+# Whoever watches from an earlier revision has to list all again.
+control_plane_compact() {
+  local revision
+  wait_for 60 etcd control_plane_etcd maintenance/status '{}'
+  revision=$(control_plane_etcd maintenance/status '{}' | sed -E 's/.*"revision":"([0-9]+)".*/\1/')
+  control_plane_etcd kv/compaction "{\"revision\":$revision,\"physical\":true}" >/dev/null
+}
+
+control_plane_etcd() { # call json
+  network_enter 0 busybox wget -Y off -qO- --post-data "$2" "http://127.0.0.1:2379/v3/$1"
+}
+
 control_plane_api_server() {
   # It shares two cores with all nodes: memory, of which there is more, spares it the most of its garbage collection.
   GOGC=400 supervise kube-apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 \

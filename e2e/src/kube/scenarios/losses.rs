@@ -71,7 +71,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         number: 42,
-        name: "the API server is away for five minutes: brokers serve, and the same operator goes on",
+        name: "the API server is away for five minutes and etcd is compacted: brokers serve, and the same operator goes on",
         limit: Duration::from_secs(600),
         is_smoke: false,
         needs_testbed: true,
@@ -295,6 +295,7 @@ fn without_api_server(stage: &mut Stage<'_>) -> Result<()> {
     stage.site().harm(&["control-plane", "cut"])?;
     std::thread::sleep(Duration::from_secs(300));
     stage.site().harm(&["control-plane", "boot"])?;
+    stage.site().harm(&["control-plane", "compact"])?;
     until("the API server answers", READY, || Ok(stage.pod_uids("demo").ok()))?;
     stage.apply(&topic("later", "partitions: 3, replicas: 3"))?;
     stage.until_ready("topic.klamm.io", "later", "True", READY)?;
@@ -302,6 +303,9 @@ fn without_api_server(stage: &mut Stage<'_>) -> Result<()> {
     let after = stage.pod_uids("demo")?;
     ensure!(before == after, "pods were made anew: {before:?}, {after:?}");
     ensure!(operator()? == first, "the operator was started again");
+    // Else it has not been through what was to be tried.
+    let log = stage.site().kubectl(&["-n", OPERATOR, "logs", &stage.holder()?])?;
+    ensure!(log.contains("too old resource version"), "no watch was answered with 410 Gone");
     witness.end_within(stage, Duration::from_secs(2))
 }
 
