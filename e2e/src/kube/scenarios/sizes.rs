@@ -217,6 +217,8 @@ fn fewer(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 fn after_all(stage: &mut Stage<'_>) -> Result<()> {
+    /// The clients', the ballast, and that of groups' offsets.
+    const TOPICS: i64 = 3;
     prepare_heavy(stage, 5)?;
     let before = stage.pod_uids("demo")?;
     let witness = Witness::begin(stage)?;
@@ -235,6 +237,11 @@ fn after_all(stage: &mut Stage<'_>) -> Result<()> {
     until_at_rest(stage, 5)?;
     let after = stage.pod_uids("demo")?;
     ensure!(before == after, "somebody went: {before:?}, {after:?}");
+    let held: Vec<i64> = shares(stage)?.into_iter().map(|(_, replicas)| replicas).collect();
+    let (least, most) = held.iter().min().zip(held.iter().max()).context("there are no brokers")?;
+    stage.figure("spread_replicas", (most - least) as f64);
+    // Each topic is spread by itself, and may leave a broker with one more than another.
+    ensure!(most - least <= TOPICS, "the brokers hold {held:?} replicas");
     witness.end_within(stage, PAUSE_MAX)
 }
 
