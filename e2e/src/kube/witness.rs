@@ -2,7 +2,7 @@
 //! ([`crate::nemesis`]), where pods are reached.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -55,6 +55,7 @@ pub fn historian(stage: &Stage<'_>, topic: &str) -> Result<Historian> {
 /// Producers with acks=all, a reader and a group, at work.
 pub struct Witness {
     is_over: Arc<AtomicBool>,
+    longest_pause_ms: Arc<AtomicU64>,
     listening: JoinHandle<Court>,
 }
 
@@ -76,14 +77,22 @@ impl Witness {
     pub fn begin(stage: &Stage<'_>) -> Result<Self> {
         let mut court = Court::convene(historian(stage, TOPIC)?, RATE, true)?;
         let is_over = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&is_over);
+        let longest_pause_ms = Arc::new(AtomicU64::new(0));
+        let (told, longest) = (Arc::clone(&is_over), Arc::clone(&longest_pause_ms));
         let listening = std::thread::spawn(move || {
             while !told.load(Ordering::Relaxed) {
                 court.listen();
+                let pause = court.longest_pause().as_millis();
+                longest.store(pause.try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
             }
             court
         });
-        Ok(Self { is_over, listening })
+        Ok(Self { is_over, longest_pause_ms, listening })
+    }
+
+    /// The longest time so far in which a partition acknowledged nothing, of those that are over.
+    pub fn longest_pause(&self) -> Duration {
+        Duration::from_millis(self.longest_pause_ms.load(Ordering::Relaxed))
     }
 
     /// As [`Self::end`], keeps the figures, and holds the longest pause to a bound, and p99 to half of it.

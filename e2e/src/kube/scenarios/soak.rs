@@ -60,6 +60,10 @@ fn soak(stage: &mut Stage<'_>) -> Result<()> {
         let told = happens(stage, round).with_context(|| format!("round {round}"))?;
         until_whole(stage, count).with_context(|| format!("after round {round}: {told}"))?;
         taken.push(measure(stage)?);
+        // Now, while the logs that explain it are there.
+        let pause = witness.longest_pause();
+        println!("    round {round}: {told}; the longest pause so far was {pause:?}");
+        ensure!(pause <= PAUSE_MAX, "round {round}: {told}, and a partition paused for {pause:?}");
         round += 1;
     }
     stage.figure("rounds", round as f64);
