@@ -17,7 +17,7 @@ use super::stage::until;
 const QUIET: Duration = Duration::from_secs(60);
 /// How long an operator that takes over may take for its first looks, and what they find.
 const FIRST_LOOKS: Duration = Duration::from_secs(12);
-/// How long what the scenario did may take to be carried out, and another operator to take over.
+/// How long what the scenario did may take to be carried out.
 const SETTLES: Duration = Duration::from_secs(60);
 /// The kinds of ours.
 const KINDS: &str = "clusters.klamm.io,topics.klamm.io,consumergroups.klamm.io";
@@ -31,10 +31,7 @@ pub fn check(stage: &Stage<'_>) -> Result<()> {
     let before = until("no pod is on its way out", SETTLES, || stage.pods_at_rest())?;
     let holder = stage.holder()?;
     stage.kill_operator()?;
-    until("another operator holds the lease", SETTLES, || {
-        let now = stage.holder()?;
-        Ok((!now.is_empty() && now != holder).then_some(()))
-    })?;
+    stage.until_succeeded(&holder)?;
     // What was written before it begins is the last one's: it looks at all once more first.
     sleep(FIRST_LOOKS);
     until("all is observed", SETTLES, || Ok(unsettled(stage)?.is_empty().then_some(())))

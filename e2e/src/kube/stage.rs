@@ -247,6 +247,17 @@ impl<'a> Stage<'a> {
         Ok(holder.to_owned())
     }
 
+    /// Waits until another operator than this [`Self::holder`] has the lease.
+    ///
+    /// # Errors
+    /// When none has within a minute.
+    pub fn until_succeeded(&self, holder: &str) -> Result<()> {
+        until("another operator holds the lease", Duration::from_secs(60), || {
+            let now = self.holder()?;
+            Ok((!now.is_empty() && now != holder).then_some(()))
+        })
+    }
+
     /// The process of a pod of the testbed, by the id that it has on this machine.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ use super::super::{Scenario, Stage};
 use super::rolls::{
     AFTER_A_SILENCE, PAUSE_MAX, ROLL, ROLLS, change, is_ready, ready_pods, until_rolled,
 };
-use super::{are_in_sync, brokers};
+use super::{are_in_sync, brokers, until_whole};
 use crate::cache::run;
 use crate::process::signal_to;
 
@@ -85,8 +85,17 @@ pub(super) const ALL: &[Scenario] = &[
         needs_testbed: true,
         run: with_a_second_killed,
     },
+    Scenario {
+        number: 72,
+        name: "the operator is killed five times while a roll waits for a broker, and five times while it is refused the lease",
+        limit: Duration::from_secs(600),
+        is_smoke: false,
+        needs_testbed: true,
+        run: while_held_up,
+    },
 ];
 
+const KIND: &str = "cluster.klamm.io";
 const SOON: Duration = Duration::from_secs(20);
 
 fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
@@ -95,11 +104,11 @@ fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
     let before = stage.pod_uids("demo")?;
     stage.signal("demo-2", "STOP")?;
     until("broker 2 is away", SOON, || {
-        Ok(stage.condition("cluster.klamm.io", "demo", "Ready")?.contains("Creating").then_some(()))
+        Ok(stage.condition(KIND, "demo", "Ready")?.contains("Creating").then_some(()))
     })?;
     stage.kubectl(&["annotate", "pod", "demo-0", "demo-1", "klamm.io/restart=asked"])?;
     let why = until("the roll is held up", SOON, || {
-        let found = stage.get("cluster.klamm.io", "demo")?;
+        let found = stage.get(KIND, "demo")?;
         let conditions = found["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let blocked = conditions.into_iter().find(|it| it["type"] == "RolloutBlocked");
         Ok(blocked.and_then(|it| Some(it["message"].as_str()?.to_owned())))
@@ -194,7 +203,8 @@ fn without_an_operator(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 /// Where a roll is, as it shows while the operator is stopped. Picking a broker, looking at the others and asking the quorum
-/// leave no trace, so that they are one step to the operator that comes next; and a broker hands over by itself while it ends.
+/// leave no trace, so that they are one step to the operator that comes next ([`while_held_up`] keeps it at the last two); and a
+/// broker hands over by itself while it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     /// Nobody was restarted, and the lease is not taken.
@@ -230,6 +240,7 @@ fn look(stage: &Stage<'_>, before: &[(String, String)]) -> Result<Look> {
     let of = ["-n", stage.namespace(), "get", "pods", "-l", "klamm.io/cluster=demo"];
     let pods = stage.site().json(&of)?;
     let pods = pods["items"].as_array().cloned().unwrap_or_default();
+    ensure!(pods.iter().filter(|pod| is_ready(pod)).count() >= 2, "two are away: {pods:?}");
     let hosts =
         pods.iter().filter_map(|it| Some(format!("{}:9090", it["status"]["podIP"].as_str()?)));
     let hosts = hosts.collect::<Vec<_>>().join(",");
@@ -296,20 +307,65 @@ fn at_each_step(stage: &mut Stage<'_>) -> Result<()> {
             if is_wanted {
                 *killed.entry(step).or_default() += 1;
                 println!("    killed at {step:?}, {killed:?}");
-                until("another operator takes over", SOON * 3, || {
-                    let now = stage.holder()?;
-                    Ok((!now.is_empty() && now != holder).then_some(()))
-                })?;
+                stage.until_succeeded(&holder)?;
             } else {
                 sleep(if matches!(step, Step::Ends | Step::Waits) { BREAK } else { SLICE });
             }
         }
         ensure!(seen.len() == 2 * before.len(), "somebody was restarted twice: {seen:?}");
-        stage.until_ready("cluster.klamm.io", "demo", "True", SOON)?;
+        stage.until_ready(KIND, "demo", "True", SOON)?;
     }
     stage.figure("rolls", rolls as f64);
     stage.figure("kills", killed.values().sum::<usize>() as f64);
     witness.end_within(stage, PAUSE_MAX)
+}
+
+/// The steps before the lease is taken are over in a moment, unless something holds the roll up.
+fn while_held_up(stage: &mut Stage<'_>) -> Result<()> {
+    witness::prepare(stage, 3)?;
+    let witness = Witness::begin(stage)?;
+    // Of the pod alone, which is not outdated by that: its broker is just away.
+    let runs = |image: &str| stage.kubectl(&["set", "image", "pod/demo-1", &format!("*={image}")]);
+    let image = stage.get("pod", "demo-1")?["spec"]["containers"][0]["image"].clone();
+    runs("klamm:none")?;
+    held_up(stage, "node 1 is not back yet", || runs(image.as_str().unwrap_or_default()))?;
+    // One that is fenced is where it is to be: it is the quorum that cannot do without another.
+    let fence = |how: &str| stage.kubectl(&["annotate", KIND, "demo", how]);
+    fence("klamm.io/fence=1")?;
+    stage.until_ready(KIND, "demo", "True Fenced", ROLL)?;
+    held_up(stage, "node 2 is being restarted", || fence("klamm.io/fence-"))?;
+    witness.end_within(stage, PAUSE_MAX)
+}
+
+/// Asks for a restart of broker 2 while 1 is away, and kills the operator that says `why` it waits, again and again. The
+/// restart follows `mend`, and happens once.
+fn held_up(stage: &Stage<'_>, why: &str, mend: impl FnOnce() -> Result<String>) -> Result<()> {
+    /// How long an operator that has taken over is given to do what it should not.
+    const CHANCE: Duration = Duration::from_secs(3);
+    let uid = || stage.get("pod", "demo-2").map(|it| it["metadata"]["uid"].clone());
+    until("broker 1 is away", SOON, || Ok((serving(stage).ok() == Some(2)).then_some(())))?;
+    let before = uid()?;
+    stage.kubectl(&["annotate", "pod", "demo-2", "klamm.io/restart=asked"])?;
+    for _ in 0..KILLS {
+        until(&format!("the roll is held up: {why}"), SOON, || {
+            let is_blocked = stage.condition(KIND, "demo", "RolloutBlocked")?.starts_with("True");
+            let pending = stage.whole_condition(KIND, "demo", "RestartPending")?;
+            Ok((is_blocked && pending.contains(why)).then_some(()))
+        })?;
+        let holder = stage.holder()?;
+        stage.kill_operator()?;
+        stage.until_succeeded(&holder)?;
+        sleep(CHANCE);
+        ensure!(uid()? == before, "it was restarted while another was away");
+    }
+    mend()?;
+    let after = until("it is restarted", ROLL, || Ok(uid().ok().filter(|it| *it != before)))?;
+    until_whole(stage, 3)?;
+    until("the roll is over", ROLL, || {
+        Ok(stage.condition(KIND, "demo", "RestartPending")?.is_empty().then_some(()))
+    })?;
+    ensure!(uid()? == after, "it was restarted twice");
+    Ok(())
 }
 
 /// How many brokers the quorum counts on.
