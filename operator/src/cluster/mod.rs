@@ -50,7 +50,7 @@ pub struct Inside {
     pub standing: Standing,
     /// The settings that all were given while they run.
     pub live_settings: BTreeMap<String, String>,
-    /// The topic with the most replicas, if nodes are to go.
+    /// The topic with the most replicas, if nodes are to go and have not begun to.
     pub widest_topic: Option<(String, i32)>,
     /// How many moves would give equal shares, if a node holds nothing.
     pub imbalance: usize,

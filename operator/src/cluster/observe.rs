@@ -39,8 +39,8 @@ async fn look_inside(running: Option<&Running>, admin: &dyn Admin) -> Result<Ins
         return Ok(Inside { newer_level, ..Inside::default() });
     };
     let standing = admin.standing().await?;
-    let is_any_leaving = running.those(|node| node.is_leaving).next().is_some();
-    let widest_topic = if is_any_leaving { admin.widest_topic().await? } else { None };
+    let may_be_refused = scale::is_any_about_to_leave(running, &standing);
+    let widest_topic = if may_be_refused { admin.widest_topic().await? } else { None };
     let imbalance =
         if scale::is_any_idle(running, &standing) { admin.imbalance().await? } else { 0 };
     let live_settings = admin.live_settings().await?;

@@ -121,6 +121,13 @@ fn next_to_go(running: &Running) -> Option<&RunningNode> {
     leaving.filter(is_at_an_end).max_by_key(|node| node.id)
 }
 
+/// Whether somebody is to leave whose drain has not begun: till then it can be refused with nothing moved. Later the drain
+/// itself says what holds it up.
+pub(super) fn is_any_about_to_leave(running: &Running, standing: &Standing) -> bool {
+    let is_drained = |id: i32| standing.of(id).is_some_and(|it| it.drain == DrainMode::All);
+    !running.those(|node| node.is_leaving).all(is_drained)
+}
+
 /// Whether a new broker waits for its share: it holds nothing while others do.
 pub(super) fn is_any_idle(running: &Running, standing: &Standing) -> bool {
     let is_idle = |it: &BrokerStanding| {

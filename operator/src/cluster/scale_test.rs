@@ -221,6 +221,18 @@ fn who_was_leaving_and_is_declared_again_stays() {
 }
 
 #[test]
+fn leaving_is_refused_for_a_topics_sake_only_until_all_drains_have_begun() {
+    let is_about_to = |staying, drained: &[usize]| {
+        let mut seen = seen(staying, 7);
+        let standing = &mut seen.inside.as_mut().expect("it is known").standing;
+        drained.iter().for_each(|id| standing.brokers[*id].drain = DrainMode::All);
+        is_any_about_to_leave(seen.running.as_ref().expect("they run"), standing)
+    };
+    assert!(is_about_to(3, &[]) && is_about_to(3, &[4]));
+    assert!(!is_about_to(3, &[3, 4]) && !is_about_to(5, &[]));
+}
+
+#[test]
 fn all_of_several_that_were_leaving_stay() {
     let (mut cluster, mut seen) = (cluster(&[3, 4]), seen(5, 7));
     let drain = |seen: &mut Observed, id: usize, drain| {

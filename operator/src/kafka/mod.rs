@@ -53,7 +53,8 @@ pub trait Admin {
     /// Forgets a broker that is stopped and empty, by its registration. `Ok` if there is none.
     fn forget(&self, broker: i32, epoch: i64) -> Asked<'_, ()>;
 
-    /// The topic that people made with the most replicas, and how many those are.
+    /// The topic that people made with the most replicas, and how many those are once they are where they are being
+    /// moved to.
     fn widest_topic(&self) -> Asked<'_, Option<(String, i32)>>;
 
     /// Why the bucket does not do what brokers ask of it, or what is to be said although it does, if anything is.

@@ -110,10 +110,19 @@ impl Admin for client::Admin {
 
     fn widest_topic(&self) -> Asked<'_, Option<(String, i32)>> {
         Box::pin(async move {
+            // A replica that is being moved is there twice. Moves begin and end meanwhile: they are asked for on both sides.
+            let mut moves = self.list_moves().await.map_err(refused)?;
             let all = self.topics(None).await.map_err(refused)?;
+            moves.extend(self.list_moves().await.map_err(refused)?);
             let theirs = all.topics.into_iter().filter(|(name, _)| !name.starts_with("__"));
             let wide = theirs.map(|(name, topic)| {
-                let most = topic.partitions.values().map(|it| it.replicas.len()).max();
+                let counts = topic.partitions.iter().map(|(index, partition)| {
+                    let moved = moves.get(&TopicPartition::new(&*name, *index));
+                    moved.map_or(partition.replicas.len(), |it| {
+                        it.replicas.len() - it.removing.len()
+                    })
+                });
+                let most = counts.max();
                 (count(most.unwrap_or(0)), name)
             });
             Ok(wide.max().map(|(replicas, name)| (name, replicas)))
