@@ -2,7 +2,7 @@
 //!
 //! Who is too many is emptied, stopped and forgotten, one after the other; what it held is elsewhere before its pod goes.
 //! Those are the last ones, or the first if the ordinals begin later: the pods of a StatefulSet follow each other.
-//! Declared again, it stays and keeps what it still has. Who is new gets its share, and who lacks its vote that.
+//! Declared again, it stays and gets its share back. Who is new gets its share, and who lacks its vote that.
 //!
 //! ```text
 //! too many ─▶ Empty: others get votes, replicas move, its vote is taken ─▶ TakeAway: its pod stops ─▶ RemoveVolume ─▶ Forget
@@ -30,7 +30,8 @@ pub(super) fn turn(cluster: &Cluster, seen: &Observed) -> Result<Turn, Refused> 
     let leaving: BTreeSet<i32> = running.those(|node| node.is_leaving).collect();
     let stays = |node: &&RunningNode| !node.is_leaving && is_leaving(cluster, node, &seen.inside);
     if let Some(RunningNode { id, .. }) = running.nodes.iter().find(stays) {
-        return Ok(Turn::to(vec![Step::Keep(*id)], format!("node {id} stays")));
+        // Asked for first, and held up by the drain: once that has ended nothing tells the next operator that it is due.
+        return Ok(Turn::to(vec![Step::Balance, Step::Keep(*id)], format!("node {id} stays")));
     }
     if let Some(gone) = standing.brokers.iter().find(|it| is_gone(it, running)) {
         let told = format!("node {} is stopping", gone.id);

@@ -209,13 +209,13 @@ fn a_lost_machine_holds_up_neither_settings_nor_its_own_end() {
 }
 
 #[test]
-fn who_was_leaving_and_is_declared_again_stays() {
+fn who_was_leaving_and_is_declared_again_stays_and_gets_its_share_back() {
     let mut seen = seen(5, 7);
     if let Ok(inside) = &mut seen.inside {
         inside.standing.brokers[4].drain = DrainMode::All;
     }
     let stays = turn(&cluster(&[4]), &seen).expect("nothing is refused");
-    assert_eq!(stays.steps, [Step::Keep(4)]);
+    assert_eq!(stays.steps, [Step::Balance, Step::Keep(4)]);
     // One that a person drains is that person's.
     assert_eq!(turn(&cluster(&[]), &seen), Ok(Turn::default()));
 }
@@ -241,7 +241,7 @@ fn all_of_several_that_were_leaving_stay() {
     [3, 4].into_iter().for_each(|id| drain(&mut seen, id, DrainMode::All));
     for id in [3, 4] {
         let kept = turn(&cluster, &seen).expect("nothing is refused");
-        assert_eq!(kept.steps, [Step::Keep(id)]);
+        assert_eq!(kept.steps, [Step::Balance, Step::Keep(id)]);
         drain(&mut seen, usize::try_from(id).expect("it is small"), DrainMode::Nothing);
         let (plan, outcome) = (Plan::default(), Outcome::default());
         cluster.status = Some(status(&cluster, &seen, &plan, &outcome, NOW));
