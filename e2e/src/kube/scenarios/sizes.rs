@@ -83,6 +83,14 @@ pub(super) const ALL: &[Scenario] = &[
         needs_testbed: true,
         run: pool_goes,
     },
+    Scenario {
+        number: 73,
+        name: "three brokers become five and three again while topics are made; that is refused once, and cancelled once",
+        limit: Duration::from_secs(600),
+        is_smoke: false,
+        needs_testbed: true,
+        run: there_and_back,
+    },
 ];
 
 const KIND: &str = "cluster.klamm.io";
@@ -97,6 +105,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const BALLAST: &str = "ballast";
 const BALLAST_BYTES: usize = 2 << 20;
 const THROTTLE: usize = 512 << 10;
+/// How many of its replicas each of two new brokers is to get at least.
+const ENOUGH: usize = 5;
 
 /// As [`witness::prepare`], and with [`BALLAST`].
 fn prepare_heavy(stage: &Stage<'_>, brokers: u8) -> Result<()> {
@@ -165,7 +175,6 @@ fn replicas(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 fn more(stage: &mut Stage<'_>) -> Result<()> {
-    const ENOUGH: usize = 5;
     prepare_heavy(stage, 3)?;
     let before = stage.pod_uids("demo")?;
     let witness = Witness::begin(stage)?;
@@ -201,62 +210,116 @@ fn fewer(stage: &mut Stage<'_>) -> Result<()> {
     for number in 0..10 {
         stage.apply(&topic(&format!("meanwhile-{number}"), "partitions: 3, replicas: 3"))?;
     }
-    let took = until_at_rest(stage, 3)?;
+    let took = until_three_are_left(stage)?;
     stage.figure("left_s", took.as_secs_f64());
+    for number in 0..10 {
+        stage.until_ready("topic.klamm.io", &format!("meanwhile-{number}"), "True", SOON)?;
+    }
+    witness.end_within(stage, PAUSE_MAX)
+}
+
+/// Waits until the first three brokers have all, and nothing is left of the others; gives how long these took to go.
+fn until_three_are_left(stage: &Stage<'_>) -> Result<Duration> {
+    let took = until_at_rest(stage, 3)?;
     let ids: Vec<i64> = shares(stage)?.into_iter().map(|(id, _)| id).collect();
     ensure!(ids == [0, 1, 2], "{ids:?} are registered");
     until("the volumes of those that left are gone", SOON, || {
         let said = stage.kubectl(&["get", "pvc", "-o", "name"])?;
         Ok((said.lines().count() == 3).then_some(()))
     })?;
-    for number in 0..10 {
-        stage.until_ready("topic.klamm.io", &format!("meanwhile-{number}"), "True", SOON)?;
-    }
     until_whole(stage, 3)?;
-    witness.end_within(stage, PAUSE_MAX)
+    Ok(took)
 }
 
 fn after_all(stage: &mut Stage<'_>) -> Result<()> {
-    /// The clients', the ballast, and that of groups' offsets.
-    const TOPICS: i64 = 3;
     prepare_heavy(stage, 5)?;
     let before = stage.pod_uids("demo")?;
     let witness = Witness::begin(stage)?;
     declare(stage, 3)?;
-    until("they begin to leave", SOON, || {
+    cancel(stage, &before)?;
+    witness.end_within(stage, PAUSE_MAX)
+}
+
+/// Declares five brokers again once the last ones have begun to leave: the pods of `before` all stay.
+fn cancel(stage: &Stage<'_>, before: &[(String, String)]) -> Result<()> {
+    until("they have given some replicas away", MOVES, || {
+        let held: Vec<i64> = shares(stage).unwrap_or_default().iter().map(|it| it.1).collect();
         let found = stage.get(KIND, "demo")?;
-        let brokers = found["status"]["brokers"].as_array().cloned().unwrap_or_default();
-        Ok(brokers.iter().any(|it| it["state"] == "Leaving").then_some(()))
+        let mut brokers = found["status"]["brokers"].as_array().into_iter().flatten();
+        let is_uneven = held.first().zip(held.last()).is_some_and(|(first, last)| first - last > 4);
+        Ok((is_uneven && brokers.any(|it| it["state"] == "Leaving")).then_some(()))
     })?;
     declare(stage, 5)?;
-    until("all of them hold something, and take more", MOVES, || {
+    until("all of them take more, and have equal shares", MOVES, || {
         let all = brokers(stage).unwrap_or_default();
-        let stays = |it: &Value| it["replicas"] != 0 && it["cordoned"] == false;
-        Ok((all.len() == 5 && all.iter().all(stays)).then_some(()))
-    })?;
+        let open = all.iter().filter(|it| it["cordoned"] == false);
+        let held: Vec<i64> = open.filter_map(|it| it["replicas"].as_i64()).collect();
+        let is_even = held.iter().all(|one| held.iter().all(|other| one - other <= 1));
+        Ok((held.len() == 5 && is_even).then_some(()))
+    })
+    .with_context(|| format!("{:?}", shares(stage)))?;
+    // Replicas that are on their way are there twice, and no topic has more for that.
+    let told = stage.events("demo")?;
+    ensure!(!told.iter().any(|it| it.starts_with("ScaleDownRefused")), "{told:#?}");
     until_at_rest(stage, 5)?;
     let after = stage.pod_uids("demo")?;
     ensure!(before == after, "somebody went: {before:?}, {after:?}");
-    let held: Vec<i64> = shares(stage)?.into_iter().map(|(_, replicas)| replicas).collect();
-    let (least, most) = held.iter().min().zip(held.iter().max()).context("there are no brokers")?;
-    stage.figure("spread_replicas", (most - least) as f64);
-    // Each topic is spread by itself, and may leave a broker with one more than another.
-    ensure!(most - least <= TOPICS, "the brokers hold {held:?} replicas");
-    witness.end_within(stage, PAUSE_MAX)
+    Ok(())
 }
 
 fn too_few(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let (before, held) = (stage.pod_uids("demo")?, shares(stage)?);
     declare(stage, 2)?;
-    until("it is refused", SOON, || {
-        let stalled = stage.condition(KIND, "demo", "Stalled")?;
-        Ok((stalled == "True ScaleDownRefused").then_some(()))
-    })?;
+    until_refused(stage)?;
     std::thread::sleep(Duration::from_secs(10));
     ensure!(stage.pod_uids("demo")? == before && shares(stage)? == held, "something was moved");
     declare(stage, 3)?;
     stage.until_ready(KIND, "demo", "True Available", SOON).map(drop)
+}
+
+fn until_refused(stage: &Stage<'_>) -> Result<()> {
+    until("it is refused", SOON, || {
+        let stalled = stage.condition(KIND, "demo", "Stalled")?;
+        Ok((stalled == "True ScaleDownRefused").then_some(()))
+    })
+}
+
+/// All of the above happens to one cluster, and to the same clients.
+fn there_and_back(stage: &mut Stage<'_>) -> Result<()> {
+    stage.lets_go_of(&["data-demo-3", "data-demo-4"]);
+    prepare_heavy(stage, 3)?;
+    let (first, witness) = (stage.pod_uids("demo")?, Witness::begin(stage)?);
+    let mut made = Vec::new();
+    let mut declare_with_topics = |replicas: u8| -> Result<()> {
+        declare(stage, replicas)?;
+        for _ in 0..3 {
+            let name = format!("meanwhile-{}", made.len());
+            stage.apply(&topic(&name, "partitions: 3, replicas: 3"))?;
+            made.push(name);
+        }
+        Ok(())
+    };
+    declare_with_topics(5)?;
+    until("the new brokers have their share", MOVES, || {
+        let all = in_sync(stage, BALLAST).unwrap_or_default();
+        let holds = |id: i32| all.iter().filter(|it| it.contains(&id.into())).count() >= ENOUGH;
+        Ok((holds(3) && holds(4)).then_some(()))
+    })?;
+    until_at_rest(stage, 5)?;
+    let five = stage.pod_uids("demo")?;
+    declare_with_topics(3)?;
+    cancel(stage, &five)?;
+    declare_with_topics(2)?;
+    until_refused(stage)?;
+    ensure!(stage.pod_uids("demo")? == five, "somebody went though it was refused");
+    declare_with_topics(3)?;
+    until_three_are_left(stage)?;
+    ensure!(stage.pod_uids("demo")? == first, "somebody who stays was restarted");
+    for name in made {
+        stage.until_ready("topic.klamm.io", &name, "True", SOON)?;
+    }
+    witness.end_within(stage, PAUSE_MAX)
 }
 
 /// A broker that left and whose volume was kept begins anew on it.
