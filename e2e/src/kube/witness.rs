@@ -119,6 +119,8 @@ impl Witness {
     pub fn end(self) -> Result<Testimony> {
         self.is_over.store(true, Ordering::Relaxed);
         let mut court = self.listening.join().map_err(|_| anyhow!("the witness panicked"))?;
+        // A pause is known once it is over.
+        court.wait_for_all(READY)?;
         let (longest_pause, p99) = (court.longest_pause(), court.p99());
         let verdict = court.adjourn(String::new);
         ensure!(verdict.breaches.is_empty(), "{:#?}", verdict.told);
