@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+use super::api::Api;
 use super::evidence::OPERATOR;
 use super::site::OPERATOR_RELEASE;
 use super::{Scenario, Site};
@@ -33,6 +34,8 @@ pub const OPERATORS: &str = "app.kubernetes.io/component=operator";
 /// A namespace of one scenario.
 pub struct Stage<'a> {
     site: &'a Site,
+    /// For what is looked at some times a second: a kubectl for each look takes more of the machine than all brokers.
+    api: Api,
     namespace: String,
     figures: Vec<(String, f64)>,
     /// Volumes that the operator may delete: the scenario has it do so.
@@ -63,7 +66,7 @@ impl<'a> Stage<'a> {
              pod-security.kubernetes.io/enforce: restricted\n"
         );
         let (figures, leaving, kept) = (Vec::new(), Vec::new(), Vec::new());
-        let stage = Self { site, namespace, figures, leaving, kept };
+        let stage = Self { site, api: Api::open(site)?, namespace, figures, leaving, kept };
         let left = ["get", "namespace", &stage.namespace, "--ignore-not-found"];
         if !site.kubectl(&left)?.is_empty() {
             // A run that was interrupted has left it, with all that it had changed.
@@ -161,7 +164,27 @@ impl<'a> Stage<'a> {
     /// # Errors
     /// When there is none.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
-        self.site.json(&["-n", &self.namespace, "get", kind, name])
+        let (group, plural) = match kind.strip_suffix(".klamm.io") {
+            Some(ours @ ("cluster" | "topic" | "consumergroup")) => {
+                ("apis/klamm.io/v1alpha1", ours)
+            }
+            None if kind == "pod" => ("api/v1", kind),
+            _ => return self.site.json(&["-n", &self.namespace, "get", kind, name]),
+        };
+        self.api.get(&format!("/{group}/namespaces/{}/{plural}s/{name}", self.namespace))
+    }
+
+    /// The pods of a Cluster, by name.
+    ///
+    /// # Errors
+    /// When the API server does not answer.
+    pub fn pods(&self, cluster: &str) -> Result<Vec<Value>> {
+        self.pods_in(&self.namespace, &format!("klamm.io/cluster={cluster}"))
+    }
+
+    fn pods_in(&self, namespace: &str, selector: &str) -> Result<Vec<Value>> {
+        let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
+        Ok(self.api.get(&path)?["items"].as_array().cloned().unwrap_or_default())
     }
 
     /// Status and reason of a condition, as `True Available`; nothing if it is not there.
@@ -169,7 +192,7 @@ impl<'a> Stage<'a> {
     /// # Errors
     /// When there is no such object.
     pub fn condition(&self, kind: &str, name: &str, type_: &str) -> Result<String> {
-        self.words_of(kind, name, type_, &["status", "reason"])
+        Ok(words(condition(&self.get(kind, name)?, type_), &["status", "reason"]))
     }
 
     /// The same with its message.
@@ -177,15 +200,7 @@ impl<'a> Stage<'a> {
     /// # Errors
     /// When there is no such object.
     pub fn whole_condition(&self, kind: &str, name: &str, type_: &str) -> Result<String> {
-        self.words_of(kind, name, type_, &["status", "reason", "message"])
-    }
-
-    fn words_of(&self, kind: &str, name: &str, type_: &str, keys: &[&str]) -> Result<String> {
-        let object = self.get(kind, name)?;
-        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-        let found = conditions.find(|it| it["type"] == type_);
-        let words = keys.iter().filter_map(|key| found?[*key].as_str());
-        Ok(words.collect::<Vec<_>>().join(" "))
+        Ok(words(condition(&self.get(kind, name)?, type_), &["status", "reason", "message"]))
     }
 
     /// Waits until `Ready` is as wanted, `True` or with a reason; gives how long it took.
@@ -202,8 +217,12 @@ impl<'a> Stage<'a> {
         let begun = Instant::now();
         let mut last = String::new();
         let waited = until(&format!("{kind} {name} is {wanted}"), limit, || {
-            last = self.condition(kind, name, "Ready").unwrap_or_default();
-            Ok(last.starts_with(wanted).then_some(()))
+            let object = self.get(kind, name).unwrap_or_default();
+            let ready = condition(&object, "Ready");
+            last = words(ready, &["status", "reason"]);
+            // What was said before the last change says nothing of it.
+            let is_current = ready["observedGeneration"] == object["metadata"]["generation"];
+            Ok((is_current && last.starts_with(wanted)).then_some(()))
         });
         waited.with_context(|| format!("{kind} {name} is {last:?}"))?;
         Ok(begun.elapsed())
@@ -212,29 +231,19 @@ impl<'a> Stage<'a> {
     /// The uids of the brokers' pods: who was restarted has another.
     ///
     /// # Errors
-    /// When kubectl fails.
+    /// When the API server does not answer.
     pub fn pod_uids(&self, cluster: &str) -> Result<Vec<(String, String)>> {
-        self.uids(&["-l", &format!("klamm.io/cluster={cluster}")])
+        Ok(uids(&self.pods(cluster)?))
     }
 
     /// The same of all pods of the namespace, unless one is on its way out.
     ///
     /// # Errors
-    /// When kubectl fails.
+    /// When the API server does not answer.
     pub fn pods_at_rest(&self) -> Result<Option<Vec<(String, String)>>> {
-        let pods = self.site.json(&["-n", &self.namespace, "get", "pods"])?;
-        let mut all = pods["items"].as_array().into_iter().flatten();
-        let is_at_rest = all.all(|it| it["metadata"]["deletionTimestamp"].is_null());
-        is_at_rest.then(|| self.uids(&[])).transpose()
-    }
-
-    fn uids(&self, selector: &[&str]) -> Result<Vec<(String, String)>> {
-        let get = ["-n", &self.namespace, "get", "pods"];
-        let pods = self.site.json(&[&get[..], selector].concat())?;
-        let text =
-            |it: &Value, key: &str| it["metadata"][key].as_str().unwrap_or_default().to_owned();
-        let items = pods["items"].as_array().cloned().unwrap_or_default();
-        Ok(items.iter().map(|it| (text(it, "name"), text(it, "uid"))).collect())
+        let pods = self.pods_in(&self.namespace, "")?;
+        let is_at_rest = pods.iter().all(|it| it["metadata"]["deletionTimestamp"].is_null());
+        Ok(is_at_rest.then(|| uids(&pods)))
     }
 
     /// The pod that holds the operators' lease; nothing if nobody does.
@@ -242,7 +251,9 @@ impl<'a> Stage<'a> {
     /// # Errors
     /// When there is no lease.
     pub fn holder(&self) -> Result<String> {
-        let lease = self.site.json(&["-n", OPERATOR, "get", "lease", "klamm-operator"])?;
+        let lease = self.api.get(&format!(
+            "/apis/coordination.k8s.io/v1/namespaces/{OPERATOR}/leases/klamm-operator"
+        ))?;
         let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
         Ok(holder.to_owned())
     }
@@ -263,7 +274,7 @@ impl<'a> Stage<'a> {
     /// # Errors
     /// When there is no such pod, or it has none.
     pub fn process(&self, namespace: &str, pod: &str) -> Result<u32> {
-        let found = self.site.json(&["-n", namespace, "get", "pod", pod])?;
+        let found = self.api.get(&format!("/api/v1/namespaces/{namespace}/pods/{pod}"))?;
         let own = format!("/pod{}/", found["metadata"]["uid"].as_str().context("a pod has a uid")?);
         let is_it = |id: &u32| {
             let read = |file| std::fs::read_to_string(format!("/proc/{id}/{file}"));
@@ -291,13 +302,12 @@ impl<'a> Stage<'a> {
     /// When kubectl fails, or there is none.
     pub fn kill_operator(&self) -> Result<()> {
         if self.site.is_testbed() {
-            let pods = self.site.json(&["-n", OPERATOR, "get", "pods", "-l", OPERATORS])?;
-            let items = pods["items"].as_array().into_iter().flatten();
+            let pods = self.pods_in(OPERATOR, OPERATORS)?;
             let runs = |pod: &&Value| {
                 pod["metadata"]["deletionTimestamp"].is_null()
                     && pod["status"]["phase"] == "Running"
             };
-            for pod in items.filter(runs) {
+            for pod in pods.iter().filter(runs) {
                 let name = pod["metadata"]["name"].as_str().context("a pod has a name")?;
                 signal_to(self.process(OPERATOR, name)?, "KILL")?;
             }
@@ -336,10 +346,8 @@ impl<'a> Stage<'a> {
     /// # Errors
     /// When no broker has one.
     pub fn addresses(&self, cluster: &str, port: u16) -> Result<String> {
-        let selector = format!("klamm.io/cluster={cluster}");
-        let pods = self.site.json(&["-n", &self.namespace, "get", "pods", "-l", &selector])?;
-        let items = pods["items"].as_array().cloned().unwrap_or_default();
-        let hosts: Vec<String> = items
+        let hosts: Vec<String> = self
+            .pods(cluster)?
             .iter()
             .filter_map(|it| Some(format!("{}:{port}", it["status"]["podIP"].as_str()?)))
             .collect();
@@ -358,4 +366,20 @@ impl<'a> Stage<'a> {
         let text = |it: &Value, key: &str| it[key].as_str().unwrap_or_default().to_owned();
         Ok(about.map(|it| format!("{}: {}", text(it, "reason"), text(it, "note"))).collect())
     }
+}
+
+/// The name of each pod, with its uid.
+pub fn uids(pods: &[Value]) -> Vec<(String, String)> {
+    let text = |it: &Value, key: &str| it["metadata"][key].as_str().unwrap_or_default().to_owned();
+    pods.iter().map(|it| (text(it, "name"), text(it, "uid"))).collect()
+}
+
+/// One of an object's conditions; null if it is not there.
+fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+    let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.find(|it| it["type"] == type_).unwrap_or(&Value::Null)
+}
+
+fn words(condition: &Value, keys: &[&str]) -> String {
+    keys.iter().filter_map(|key| condition[*key].as_str()).collect::<Vec<_>>().join(" ")
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::super::evidence::OPERATOR;
-use super::super::stage::until;
+use super::super::stage::{uids, until};
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
 use super::rolls::{
@@ -190,10 +190,13 @@ fn without_an_operator(stage: &mut Stage<'_>) -> Result<()> {
         if is_new && ready.len() == 3 {
             break;
         }
-        if !stage.holder()?.is_empty() && kills < 8 {
+        if kills < 8 {
+            let holder = stage.holder()?;
             stage.kill_operator()?;
+            stage.until_succeeded(&holder)?;
             kills += 1;
         }
+        sleep(BREAK);
     }
     stage.figure("kills", f64::from(kills));
     let again = stage.pod_uids("demo")?;
@@ -237,17 +240,14 @@ struct Look {
 
 /// Looks at pods and lease; no step if all are restarted.
 fn look(stage: &Stage<'_>, before: &[(String, String)]) -> Result<Look> {
-    let of = ["-n", stage.namespace(), "get", "pods", "-l", "klamm.io/cluster=demo"];
-    let pods = stage.site().json(&of)?;
-    let pods = pods["items"].as_array().cloned().unwrap_or_default();
+    let pods = stage.pods("demo")?;
     ensure!(pods.iter().filter(|pod| is_ready(pod)).count() >= 2, "two are away: {pods:?}");
     let hosts =
         pods.iter().filter_map(|it| Some(format!("{}:9090", it["status"]["podIP"].as_str()?)));
     let hosts = hosts.collect::<Vec<_>>().join(",");
     let said = run(stage.klamm()?.args(["cluster", "lease", "-o", "json", "-b", &hosts]))?;
     let lease: Value = serde_json::from_str(&said).with_context(|| said.clone())?;
-    let text = |it: &Value, key: &str| it["metadata"][key].as_str().unwrap_or_default().to_owned();
-    let uids: Vec<_> = pods.iter().map(|it| (text(it, "name"), text(it, "uid"))).collect();
+    let uids = uids(&pods);
     let new = uids.iter().filter(|pod| !before.contains(pod)).count();
     let step = if lease["holder"] == OPERATOR_HOLDER {
         let name = format!("demo-{}", lease["broker"]);
@@ -255,7 +255,9 @@ fn look(stage: &Stage<'_>, before: &[(String, String)]) -> Result<Look> {
         Some(match pod {
             None => Step::Waits,
             Some(pod) if !pod["metadata"]["deletionTimestamp"].is_null() => Step::Ends,
-            Some(pod) if before.contains(&(name, text(pod, "uid"))) => Step::Holds,
+            Some(pod) if before.iter().any(|(_, uid)| pod["metadata"]["uid"] == **uid) => {
+                Step::Holds
+            }
             Some(pod) if is_ready(pod) => Step::IsBack,
             Some(_) => Step::Waits,
         })
@@ -413,7 +415,10 @@ fn slowed<T>(stage: &Stage<'_>, pod: &str, work: impl FnOnce() -> Result<T>) -> 
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 // After its restart it is another process.
-                let Ok(id) = stage.process(stage.namespace(), pod) else { continue };
+                let Ok(id) = stage.process(stage.namespace(), pod) else {
+                    sleep(PIECE);
+                    continue;
+                };
                 while !is_over.load(Ordering::Relaxed) && signal_to(id, "STOP").is_ok() {
                     sleep(PIECE);
                     // It may have been killed meanwhile.

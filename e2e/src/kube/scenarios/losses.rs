@@ -1,7 +1,7 @@
 //! Processes, pods, volumes, machines and networks are lost while clients never pause.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -11,6 +11,7 @@ use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
 use super::{active_controller, brokers, cluster, topic, until_whole};
+use crate::process::signal_to;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -94,12 +95,28 @@ const SOON: Duration = Duration::from_secs(30);
 const AFTER_A_DEATH: Duration = Duration::from_secs(5);
 const AFTER_A_SILENCE: Duration = Duration::from_secs(10);
 
+/// Kills the brokers of these pods at once, and gives how long it takes until each has another process. Till then all may
+/// look whole: others only notice a little later.
+pub(super) fn kill(stage: &Stage<'_>, pods: &[&str]) -> Result<Duration> {
+    let processes = pods.iter().map(|pod| stage.process(stage.namespace(), pod));
+    let (processes, begun) = (processes.collect::<Result<Vec<_>>>()?, Instant::now());
+    processes.iter().try_for_each(|id| signal_to(*id, "KILL"))?;
+    pods.iter().zip(processes).try_for_each(|(pod, id)| until_started_again(stage, pod, id))?;
+    Ok(begun.elapsed())
+}
+
+/// Waits until a pod has another process than `before`.
+pub(super) fn until_started_again(stage: &Stage<'_>, pod: &str, before: u32) -> Result<()> {
+    until(&format!("the broker of {pod} is started again"), READY, || {
+        Ok(stage.process(stage.namespace(), pod).ok().filter(|now| *now != before).map(drop))
+    })
+}
+
 fn process(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
     std::thread::sleep(Duration::from_secs(3));
-    stage.signal("demo-1", "KILL")?;
-    let took = until_whole(stage, 3)?;
+    let took = kill(stage, &["demo-1"])? + until_whole(stage, 3)?;
     stage.figure("whole_s", took.as_secs_f64());
     witness.end_within(stage, AFTER_A_DEATH)
 }
@@ -125,10 +142,7 @@ fn all_processes(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let witness = Witness::begin(stage)?;
     std::thread::sleep(Duration::from_secs(3));
-    for pod in ["demo-0", "demo-1", "demo-2"] {
-        stage.signal(pod, "KILL")?;
-    }
-    let took = until_whole(stage, 3)?;
+    let took = kill(stage, &["demo-0", "demo-1", "demo-2"])? + until_whole(stage, 3)?;
     stage.figure("whole_s", took.as_secs_f64());
     ensure!(took <= Duration::from_secs(60), "it took {took:?}");
     witness.end_within(stage, READY)
@@ -154,20 +168,13 @@ pub(super) fn lose_disk(stage: &Stage<'_>, pod: &str) -> Result<()> {
 
 /// The node of each pod, by its number.
 pub(super) fn machines(stage: &Stage<'_>) -> Result<BTreeMap<String, String>> {
-    let pods = stage.site().json(&[
-        "-n",
-        stage.namespace(),
-        "get",
-        "pods",
-        "-l",
-        "klamm.io/cluster=demo",
-    ])?;
+    let pods = stage.pods("demo")?;
     let machine = |pod: &Value| {
         let name = pod["metadata"]["name"].as_str()?.to_owned();
         let node = pod["spec"]["nodeName"].as_str()?;
         Some((name, node.trim_start_matches(|letter: char| !letter.is_ascii_digit()).to_owned()))
     };
-    Ok(pods["items"].as_array().into_iter().flatten().filter_map(machine).collect())
+    Ok(pods.iter().filter_map(machine).collect())
 }
 
 /// One that the operator does not run on: it would be awaited as well. Nor the first: the control plane and the clients are

@@ -78,15 +78,8 @@ pub(super) fn until_rolled(stage: &Stage<'_>, before: &[(String, String)]) -> Re
 
 /// The names of the brokers' pods that are ready and stay.
 pub(super) fn ready_pods(stage: &Stage<'_>) -> Result<BTreeSet<String>> {
-    let all = stage.site().json(&[
-        "-n",
-        stage.namespace(),
-        "get",
-        "pods",
-        "-l",
-        "klamm.io/cluster=demo",
-    ])?;
-    let ready = all["items"].as_array().into_iter().flatten().filter(|pod| is_ready(pod));
+    let all = stage.pods("demo")?;
+    let ready = all.iter().filter(|pod| is_ready(pod));
     Ok(ready.filter_map(|pod| Some(pod["metadata"]["name"].as_str()?.to_owned())).collect())
 }
 

@@ -8,8 +8,9 @@ use super::super::evidence::OPERATOR;
 use super::super::stage::until;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
+use super::losses::{kill, until_started_again};
 use super::rolls::{change, until_rolled};
-use super::{WHOLE, active_controller, cluster, klamm, topic, until_whole};
+use super::{active_controller, cluster, klamm, topic, until_whole};
 use crate::process::memory;
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
@@ -87,7 +88,7 @@ fn happens(stage: &Stage<'_>, round: usize) -> Result<&'static str> {
     };
     Ok(match round % 7 {
         0 => {
-            kill(stage, &format!("demo-{}", round / 7 % 3))?;
+            kill(stage, &[&format!("demo-{}", round / 7 % 3)])?;
             "a broker was killed"
         }
         1 => {
@@ -110,7 +111,9 @@ fn happens(stage: &Stage<'_>, round: usize) -> Result<&'static str> {
         }
         5 => {
             let pod = active_controller(stage)?;
+            let before = stage.process(stage.namespace(), &pod)?;
             stage.kubectl(&["delete", "pod", &pod, "--force", "--grace-period=0"])?;
+            until_started_again(stage, &pod, before)?;
             "the active controller's pod was deleted"
         }
         _ => {
@@ -118,17 +121,6 @@ fn happens(stage: &Stage<'_>, round: usize) -> Result<&'static str> {
             "a group was reset"
         }
     })
-}
-
-/// Kills a broker, and waits until its pod has another process: others only notice a little later.
-fn kill(stage: &Stage<'_>, pod: &str) -> Result<()> {
-    let process = || stage.process(stage.namespace(), pod);
-    let before = process()?;
-    stage.signal(pod, "KILL")?;
-    until("the killed broker is started again", WHOLE, || {
-        Ok(process().ok().filter(|now| *now != before))
-    })?;
-    Ok(())
 }
 
 /// Has a group read all once more.
