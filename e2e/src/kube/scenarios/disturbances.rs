@@ -330,18 +330,31 @@ fn while_held_up(stage: &mut Stage<'_>) -> Result<()> {
     let runs = |image: &str| stage.kubectl(&["set", "image", "pod/demo-1", &format!("*={image}")]);
     let image = stage.get("pod", "demo-1")?["spec"]["containers"][0]["image"].clone();
     runs("klamm:none")?;
-    held_up(stage, "node 1 is not back yet", || runs(image.as_str().unwrap_or_default()))?;
+    // It has taken the lease to stop, and does not give it back: the roll waits for that to end, then for the broker.
+    let waits = || {
+        let pending = stage.whole_condition(KIND, "demo", "RestartPending")?;
+        Ok(["broker-1 has the disruption lease", "node 1 is not back yet"]
+            .iter()
+            .any(|it| pending.contains(it)))
+    };
+    held_up(stage, waits, || runs(image.as_str().unwrap_or_default()))?;
     // One that is fenced is where it is to be: it is the quorum that cannot do without another.
     let fence = |how: &str| stage.kubectl(&["annotate", KIND, "demo", how]);
     fence("klamm.io/fence=1")?;
     stage.until_ready(KIND, "demo", "True Fenced", ROLL)?;
-    held_up(stage, "node 2 is being restarted", || fence("klamm.io/fence-"))?;
+    let is_refused =
+        || Ok(stage.condition(KIND, "demo", "RolloutBlocked")? == "True CannotBeMissed");
+    held_up(stage, is_refused, || fence("klamm.io/fence-"))?;
     witness.end_within(stage, PAUSE_MAX)
 }
 
-/// Asks for a restart of broker 2 while 1 is away, and kills the operator that says `why` it waits, again and again. The
+/// Asks for a restart of broker 2 while 1 is away, and kills the operator that `says_why` it waits, again and again. The
 /// restart follows `mend`, and happens once.
-fn held_up(stage: &Stage<'_>, why: &str, mend: impl FnOnce() -> Result<String>) -> Result<()> {
+fn held_up(
+    stage: &Stage<'_>,
+    says_why: impl Fn() -> Result<bool>,
+    mend: impl FnOnce() -> Result<String>,
+) -> Result<()> {
     /// How long an operator that has taken over is given to do what it should not.
     const CHANCE: Duration = Duration::from_secs(3);
     let uid = || stage.get("pod", "demo-2").map(|it| it["metadata"]["uid"].clone());
@@ -349,11 +362,7 @@ fn held_up(stage: &Stage<'_>, why: &str, mend: impl FnOnce() -> Result<String>) 
     let before = uid()?;
     stage.kubectl(&["annotate", "pod", "demo-2", "klamm.io/restart=asked"])?;
     for _ in 0..KILLS {
-        until(&format!("the roll is held up: {why}"), SOON, || {
-            let is_blocked = stage.condition(KIND, "demo", "RolloutBlocked")?.starts_with("True");
-            let pending = stage.whole_condition(KIND, "demo", "RestartPending")?;
-            Ok((is_blocked && pending.contains(why)).then_some(()))
-        })?;
+        until("the roll is held up", SOON, || Ok(says_why()?.then_some(())))?;
         let holder = stage.holder()?;
         stage.kill_operator()?;
         stage.until_succeeded(&holder)?;
