@@ -77,7 +77,8 @@ fn pages(stage: &mut Stage<'_>) -> Result<()> {
     witness::prepare(stage, 3)?;
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), "still here\n")?;
-    klamm(stage, &["produce", TOPIC, "--file", &file.path().display().to_string()])?;
+    // To the partition that is looked at on a disk: one without records has no folder.
+    klamm(stage, &["produce", TOPIC, "-p", "0", "--file", &file.path().display().to_string()])?;
     {
         let stage = &*stage;
         let person = Person::new(stage)?;
