@@ -45,6 +45,7 @@ struct Memory {
 fn soak(stage: &mut Stage<'_>) -> Result<()> {
     let minutes = std::env::var(MINUTES).ok().map_or(Ok(60), |it| it.parse::<u64>());
     let long = Duration::from_secs(60 * minutes.with_context(|| format!("${MINUTES}"))?);
+    stage.lets_go_of(&["data-demo-3"]);
     witness::prepare_with(stage, &cluster("demo", 3).replace("config: {", SMALL_CACHE))?;
     stage.apply(&topic("orders", "partitions: 3, replicas: 3"))?;
     stage.until_ready("topic.klamm.io", "orders", "True", SOON)?;
