@@ -146,7 +146,7 @@ pub fn run(
             }
             Err(error) => {
                 println!(
-                    "{:>3} {}: FAILED: {error:#}; see {}",
+                    "{:>3} {}: FAILED: {error:#}; see {}; {told}",
                     scenario.number,
                     scenario.name,
                     folder.display()
