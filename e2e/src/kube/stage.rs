@@ -113,6 +113,11 @@ impl<'a> Stage<'a> {
         self.site
     }
 
+    /// Its API server, for very many requests.
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
     /// Keeps a figure, in seconds or bytes as its name says.
     pub fn figure(&mut self, name: &str, value: f64) {
         self.figures.push((name.to_owned(), value));

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::api::Api;
 use super::super::evidence::OPERATOR;
 use super::super::invariants::writes;
 use super::super::{Scenario, Stage};
@@ -36,10 +35,10 @@ fn thousand(stage: &mut Stage<'_>) -> Result<()> {
         .collect();
     let path = format!("/apis/klamm.io/v1alpha1/namespaces/{}/topics", stage.namespace());
     let before = writes(stage)?.len();
-    let api = Api::open(stage.site())?;
+    let api = stage.api();
     let begun = Instant::now();
     std::thread::scope(|scope| {
-        let (api, path) = (&api, &path);
+        let path = &path;
         let created: Vec<_> = topics
             .chunks(TOPICS.div_ceil(AT_ONCE))
             .map(|some| scope.spawn(move || some.iter().try_for_each(|it| api.create(path, it))))
@@ -48,7 +47,7 @@ fn thousand(stage: &mut Stage<'_>) -> Result<()> {
     })?;
     stage.figure("created_s", begun.elapsed().as_secs_f64());
     until_each(Duration::from_secs(1), "all topics are ready", GIVEN_UP, || {
-        let all = api.get(&path)?;
+        let all = stage.api().get(&path)?;
         let items = all["items"].as_array().context("a list has items")?;
         let is_ready = |it: &&serde_json::Value| {
             let conditions = it["status"]["conditions"].as_array();

@@ -285,7 +285,7 @@ fn until_refused(stage: &Stage<'_>) -> Result<()> {
     })
 }
 
-/// All of the above happens to one cluster, and to the same clients.
+/// One cluster grows, and is to shrink three times: that is cancelled, refused, and done. The clients stay the same.
 fn there_and_back(stage: &mut Stage<'_>) -> Result<()> {
     stage.lets_go_of(&["data-demo-3", "data-demo-4"]);
     prepare_heavy(stage, 3)?;
