@@ -70,6 +70,7 @@ impl Tiers {
             if !is_last {
                 self.requests.count_more(Right::Upload, std::mem::replace(&mut requests, 1));
             }
+            self.rates.copy.admit(&*self.clock, part.len() as u64).await;
             send_part(&*self.clock, upload, &part, is_last).await?;
             self.figures.copied.add(part.len() as u64);
             if is_last {
