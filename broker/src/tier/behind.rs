@@ -38,7 +38,7 @@ pub(crate) fn begin_behind(shard: &Rc<Shard>, partition: &PartitionRef) {
                 Ok(()) if !partition.borrow().lacks_tier() => continue,
                 Err(error) if !std::mem::replace(&mut is_told, true) => tracing::warn!(
                     partition = %partition.borrow().name(), %error,
-                    "this replica waits for the bucket: what it lacks is nowhere else"
+                    "this replica waits for the bucket: it may lack what is nowhere else"
                 ),
                 Ok(()) | Err(_) => {}
             }
@@ -69,12 +69,18 @@ async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
     let (shared, tiers) = (&shard.shared, &shard.shared.tiers);
     let mut facts = Facts::of(&partition.borrow());
     let (id, epoch, known) = (facts.id, facts.epoch, facts.tier);
+    if !tiers.is_on() {
+        partition.borrow_mut().found_no_tier(epoch);
+        return Ok(());
+    }
     // Who is left of the former life copies no more from here on.
     tiers.claim(shared).await?;
     let tells_all = |newest: &Tier| known.is_none_or(|known| newest.end >= known.end);
     let manifest = match tiers.newest(id, known).await?.filter(tells_all) {
         Some(newest) => {
             facts.start = facts.start.max(newest.start);
+            // A manifest whose segments have all expired does not tell where they ended.
+            facts.tier = known.map(|known| Tier { end: newest.end, ..known });
             tiers.found(id, &newest.name()).await?
         }
         None => None,

@@ -27,16 +27,16 @@ pub(super) struct Pass {
     is_learning: bool,
     /// What is next begins here, or ends behind it.
     next: Offset,
-    /// It has replaced segments in a manifest that does not count yet.
+    /// It goes by a manifest that does not count yet.
     pub(super) is_ahead: bool,
     /// Keys take memory: there is one pass at a time.
     _turn: OwnedSemaphorePermit,
 }
 
 impl Pass {
-    pub(super) fn new(job: BucketPass, turn: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(job: BucketPass, turn: OwnedSemaphorePermit, is_ahead: bool) -> Self {
         let Compaction { from: next, keeps_all, .. } = job.plan();
-        Self { next, job: Some(job), is_learning: !keeps_all, is_ahead: false, _turn: turn }
+        Self { next, job: Some(job), is_learning: !keeps_all, is_ahead, _turn: turn }
     }
 
     /// The keys are known, or as many as there is room for: from now on segments are written anew, from the first on.

@@ -341,7 +341,8 @@ impl Tending {
                 let Some(plan) = draft.compaction().await? else { return Ok(false) };
                 let bytes_max = shared.cleaner_bytes_max();
                 let job = partition.borrow().log.bucket_pass(plan, self.shard.now(), bytes_max);
-                Pass::new(job, turn)
+                // The plan is about the draft, whose chunks may have been opened for it.
+                Pass::new(job, turn, draft.has_changed)
             }
         };
         let moved = draft.compact(&mut pass).await?;

@@ -58,7 +58,7 @@ fn what_a_recovered_quorum_has_forgotten_is_found_in_the_bucket() {
 /// The manifest that the quorum knows is still there, or was removed long ago; and the log may start behind all of it.
 #[test]
 fn who_was_away_goes_on_behind_what_the_others_had_copied() {
-    for (away, start) in [(Duration::from_secs(20), 0), (SWEPT, 0), (SWEPT, 300)] {
+    for (away, start) in [(Duration::from_secs(20), 0), (SWEPT, 0), (SWEPT, 300), (SWEPT, 400)] {
         run_with(368, &SETTINGS, async |cluster| {
             cluster.settle().await;
             let soon = [("klamm.remote.copy.max.lag.ms", "5000"), ("min.insync.replicas", "1")];
@@ -68,10 +68,11 @@ fn who_was_away_goes_on_behind_what_the_others_had_copied() {
             lose_touch(cluster).await;
             produce(cluster, 200..400).await;
             let admin = Admin::new(cluster.clients());
+            cluster.simulation.sleep(Duration::from_secs(15)).await;
+            assert_eq!(bound(&admin, OffsetAt::LatestTiered).await, 399, "all of it is copied");
             let deleted = admin.delete_records(&BTreeMap::from([(partition(), start)])).await;
             deleted.expect("they are deleted");
             cluster.simulation.sleep(away).await;
-            assert_eq!(bound(&admin, OffsetAt::LatestTiered).await, 399, "all of it is copied");
 
             go_on_with_one(cluster).await;
             let (admin, from) = (Admin::new(cluster.clients()), start.try_into().expect("few"));
@@ -92,6 +93,21 @@ async fn elect_unclean_if_need_be(cluster: &Cluster, admin: &Admin) {
     if leader(admin).await != Some(1) {
         elect_unclean(cluster, admin, 1).await;
     }
+}
+
+#[test]
+fn nobody_waits_for_a_bucket_that_the_cluster_has_no_more() {
+    run_with(374, &SETTINGS, async |cluster| {
+        let through = cluster.settle().await;
+        let admin = create_at(cluster, through, 1).await;
+        alter(&admin, &[("local.retention.bytes", "104857600")]).await;
+        produce(cluster, 0..200).await;
+        lose_touch(cluster).await;
+        assert!(!objects(cluster, ObjectKind::Manifest).await.is_empty());
+        cluster.set("klamm.tier.bucket", "");
+        go_on_with_one(cluster).await;
+        has_all(cluster, 0, 200).await;
+    });
 }
 
 /// Else nothing would name those that are left, and they would be removed.
