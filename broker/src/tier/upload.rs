@@ -14,7 +14,7 @@ use super::Tiers;
 use super::requests::{Right, in_time};
 
 /// MiB of all segments that are on their way at the same time.
-pub(super) const ROOM_MIB: usize = 32;
+pub(super) const ROOM_MIB: usize = 24;
 /// MiB of a part.
 pub(super) const PART_MIB: u32 = 8;
 const PART_BYTES: usize = (PART_MIB as usize) << 20;
