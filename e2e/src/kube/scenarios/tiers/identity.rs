@@ -68,18 +68,25 @@ fn create(stage: &Stage<'_>, object: &Value, how: &str) -> Result<Value> {
 
 /// Makes the account, and has its pods given a token and told where keys are to be had for that.
 fn play_the_cloud(stage: &Stage<'_>, sts: SocketAddr) -> Result<()> {
-    let patch = format!(
-        "Object{{spec: Object.spec{{
-          volumes: [Object.spec.volumes{{name: 'identity', projected: Object.spec.volumes.projected{{sources: [
-            Object.spec.volumes.projected.sources{{serviceAccountToken:
-              Object.spec.volumes.projected.sources.serviceAccountToken{{audience: '{AUDIENCE}', path: 'token'}}}}]}}}}],
-          containers: object.spec.containers.map(it, Object.spec.containers{{name: it.name,
-            volumeMounts: [Object.spec.containers.volumeMounts{{name: 'identity', mountPath: '/identity'}}],
-            env: [
-              Object.spec.containers.env{{name: 'AWS_ROLE_ARN', value: 'arn:aws:iam::111122223333:role/{ACCOUNT}'}},
-              Object.spec.containers.env{{name: 'AWS_WEB_IDENTITY_TOKEN_FILE', value: '/identity/token'}},
-              Object.spec.containers.env{{name: 'AWS_ENDPOINT_URL_STS', value: 'http://{sts}'}}]}})}}}}"
-    );
+    let container = "/spec/containers/0";
+    let set = |name: &str, value: &str| {
+        format!(
+            "JSONPatch{{op: 'add', path: '{container}/env/-', value: {{'name': '{name}', 'value': '{value}'}}}}"
+        )
+    };
+    let patches = [
+        format!(
+            "JSONPatch{{op: 'add', path: '/spec/volumes/-', value: {{'name': dyn('identity'), 'projected': \
+             dyn({{'sources': [{{'serviceAccountToken': {{'audience': '{AUDIENCE}', 'path': 'token'}}}}]}})}}}}"
+        ),
+        format!(
+            "JSONPatch{{op: 'add', path: '{container}/volumeMounts/-', value: {{'name': 'identity', 'mountPath': '/identity'}}}}"
+        ),
+        set("AWS_ROLE_ARN", &format!("arn:aws:iam::111122223333:role/{ACCOUNT}")),
+        set("AWS_WEB_IDENTITY_TOKEN_FILE", "/identity/token"),
+        set("AWS_ENDPOINT_URL_STS", &format!("http://{sts}")),
+    ];
+    let patch = format!("[{}]", patches.join(", "));
     let (version, named) = ("admissionregistration.k8s.io/v1", json!({ "name": POLICY }));
     let pods = json!({ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"] });
     let is_its = format!("object.spec.?serviceAccountName.orValue('') == '{ACCOUNT}'");
@@ -91,7 +98,7 @@ fn play_the_cloud(stage: &Stage<'_>, sts: SocketAddr) -> Result<()> {
                 "matchConstraints": { "resourceRules": [pods] },
                 "matchConditions": [{ "name": "account", "expression": is_its }],
                 "reinvocationPolicy": "Never",
-                "mutations": [{ "patchType": "ApplyConfiguration", "applyConfiguration": { "expression": patch } }],
+                "mutations": [{ "patchType": "JSONPatch", "jsonPatch": { "expression": patch } }],
             },
         }),
         json!({
@@ -102,7 +109,7 @@ fn play_the_cloud(stage: &Stage<'_>, sts: SocketAddr) -> Result<()> {
         stage.apply(&object.to_string())?;
     }
     let container = json!({
-        "name": "any", "image": "any",
+        "name": "any", "image": "any", "env": [{ "name": "ANY" }],
         "securityContext": {
             "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] }, "runAsNonRoot": true,
             "seccompProfile": { "type": "RuntimeDefault" },
