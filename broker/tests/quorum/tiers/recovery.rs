@@ -104,7 +104,7 @@ fn nobody_waits_for_a_bucket_that_the_cluster_has_no_more() {
         produce(cluster, 0..200).await;
         lose_touch(cluster).await;
         assert!(!objects(cluster, ObjectKind::Manifest).await.is_empty());
-        cluster.set("klamm.tier.bucket", "");
+        cluster.unset("klamm.tier.bucket");
         go_on_with_one(cluster).await;
         has_all(cluster, 0, 200).await;
     });
