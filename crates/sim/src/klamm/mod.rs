@@ -40,8 +40,6 @@ mod read;
 mod replicas;
 mod upkeep;
 
-pub use bucket::is_used as has_bucket;
-
 /// What the names of all brokers begin with; their number follows.
 const BROKER: &str = "broker-";
 const PORT: u16 = 9092;
@@ -230,16 +228,12 @@ impl System for Klamm {
         }
     }
 
-    fn stop_clients(&self, simulation: &Simulation) {
+    fn collect(&self, simulation: &Simulation, history: &SharedHistory) -> LocalFuture<()> {
         for host in simulation.hosts() {
             if !simulation.name(host).starts_with(BROKER) {
                 simulation.kill(host);
             }
         }
-    }
-
-    fn collect(&self, simulation: &Simulation, history: &SharedHistory) -> LocalFuture<()> {
-        self.stop_clients(simulation);
         let auditor = simulation.add_host("auditor");
         let world = simulation.world(auditor);
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
