@@ -272,6 +272,7 @@ fn too_few(stage: &mut Stage<'_>) -> Result<()> {
     let (before, held) = (stage.pod_uids("demo")?, shares(stage)?);
     declare(stage, 2)?;
     until_refused(stage)?;
+    // That nothing happens cannot be waited for: an operator that went on would have begun by then.
     std::thread::sleep(Duration::from_secs(10));
     ensure!(stage.pod_uids("demo")? == before && shares(stage)? == held, "something was moved");
     declare(stage, 3)?;
@@ -388,6 +389,7 @@ fn volumes(stage: &mut Stage<'_>) -> Result<()> {
     let grown = "{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"3Gi\"}}}}";
     stage.kubectl(&["patch", "pvc", "data-demo-1", "-p", grown])?;
     ensure!(size("1Gi").is_err(), "it was let shrink");
+    // Time for the operator to take the larger claim back, or to restart somebody: it must do neither.
     std::thread::sleep(Duration::from_secs(10));
     let now = asked(stage)?;
     ensure!(now == ["2Gi", "3Gi", "2Gi"], "{now:?}");
