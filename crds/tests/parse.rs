@@ -280,3 +280,30 @@ fn defaults_are_filled_in_and_a_status_in_a_file_is_dropped() {
     assert_eq!(topic.spec.deletion_policy, crds::topic::TopicDeletionPolicy::Delete);
     assert_eq!(topic.topic_name(), "orders");
 }
+
+#[test]
+fn what_a_cluster_says_of_its_bucket_becomes_settings() {
+    let settings = |from_bucket: &str| {
+        let text = format!(
+            "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {{name: demo}}\nspec:\n  \
+             storage: {{size: 1Gi}}\n  \
+             tieredStorage: {{bucket: 's3://orders', region: eu-central-1, pathStyle: true}}\n  \
+             bootstrap: {{fromBucket: {{clusterId: AAAAAAAAAAAAAAAAAAAAAQ, {from_bucket}}}}}\n"
+        );
+        let Ok(crds::Resource::Cluster(cluster)) = crds::parse(&text, "demo.yaml").remove(0) else {
+            panic!("it is no Cluster: {text}");
+        };
+        let settings = cluster.spec.bucket_settings().into_iter();
+        settings.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>()
+    };
+    let copy = [
+        "klamm.remote.storage.enable=false",
+        "klamm.tier.bucket=s3://orders",
+        "klamm.tier.path.style=true",
+        "klamm.tier.region=eu-central-1",
+        "klamm.tier.restore=read-only",
+    ];
+    assert_eq!(settings("mode: ReadOnly"), copy);
+    let heir = ["klamm.tier.restore=true", "klamm.tier.takeover=AAAAAAAAAAAAAAAAAAAAAg"];
+    assert_eq!(settings("takeover: AAAAAAAAAAAAAAAAAAAAAg")[4..], heir);
+}

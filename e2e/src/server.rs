@@ -16,6 +16,7 @@ use tempfile::TempDir;
 use crate::cache;
 use crate::kafka::{KAFKA_VERSION, Kafka};
 use crate::process::{Process, until};
+use crate::s3::{OWNER, S3Server};
 
 /// How long a server may take until it answers.
 const READY_LIMIT: Duration = Duration::from_secs(90);
@@ -23,6 +24,9 @@ const READY_LIMIT: Duration = Duration::from_secs(90);
 const RESET_LIMIT: Duration = Duration::from_secs(30);
 /// An ApiVersions request of version 0: size, key 18, version 0, correlation id 1, client id "e2e".
 const API_VERSIONS: &[u8] = b"\0\0\0\x0d\0\x12\0\0\0\0\0\x01\0\x03e2e";
+
+/// The bucket of a server that has one.
+pub const BUCKET: &str = "tier";
 
 /// A topic that the server must have.
 #[derive(Clone, Debug)]
@@ -41,6 +45,8 @@ pub struct Wanted<'a> {
     pub groups: &'a [&'static str],
     /// How many brokers; Apache Kafka has one.
     pub brokers: u16,
+    /// Where records go within a second, and soon stay alone: a store with the bucket [`BUCKET`]. Only for Klamm.
+    pub store: Option<&'a S3Server>,
 }
 
 /// A server process with its folder: one broker, or several on ports that follow each other.
@@ -50,6 +56,8 @@ pub struct Server {
     brokers: u16,
     topics: Vec<Topic>,
     groups: Vec<&'static str>,
+    /// That of its store.
+    endpoint: Option<String>,
     launch: Launch,
     process: Option<Process>,
 }
@@ -113,7 +121,7 @@ impl Server {
     /// # Errors
     /// When it does not answer in time.
     pub fn start(topics: &[Topic]) -> Result<Self> {
-        Self::launch(&Wanted { topics, groups: &[], brokers: 1 })
+        Self::launch(&Wanted { topics, groups: &[], brokers: 1, store: None })
     }
 
     /// Starts a server.
@@ -132,7 +140,9 @@ impl Server {
         let brokers = wanted.brokers;
         let port = free_ports(brokers)?;
         let (topics, groups) = (wanted.topics.to_vec(), wanted.groups.to_vec());
-        let mut server = Self { folder, port, brokers, topics, groups, launch, process: None };
+        let endpoint = wanted.store.map(S3Server::endpoint);
+        let mut server =
+            Self { folder, port, brokers, topics, groups, endpoint, launch, process: None };
         server.prepare()?;
         server.start_again()?;
         server.create_topics()?;
@@ -252,6 +262,26 @@ impl Server {
         Ok(Some(format!("{} partitions", status["lastReset"]["partitions"])))
     }
 
+    /// If it has a bucket: waits until so many records of a topic are there alone, and looks after it as a person would.
+    ///
+    /// # Errors
+    /// When they are not in time, or something there is damaged or for nobody.
+    pub fn until_tiered(&self, topic: &str, records: u64) -> Result<()> {
+        if self.endpoint.is_none() {
+            return Ok(());
+        }
+        let alone = until("old records are in the bucket alone", READY_LIMIT, || {
+            let status = self.klamm(&["tier", "status", topic, "-o", "json"])?;
+            let alone = serde_json::from_str::<Value>(&status)?["topics"][topic]["bucket"].as_u64();
+            Ok(alone.filter(|alone| *alone >= records))
+        })?;
+        println!("{alone} records are in the bucket alone");
+        self.klamm(&["tier", "verify", topic])?;
+        let said = self.klamm(&["tier", "gc"])?;
+        ensure!(said.starts_with("removed 0 objects"), "{said}");
+        Ok(())
+    }
+
     /// Runs `klamm` with these arguments against this server; gives its output.
     ///
     /// # Errors
@@ -283,11 +313,19 @@ impl Server {
         };
         let brokers = self.brokers;
         let mut text = head("Cluster", "shop");
-        text += &format!("spec: {{replicas: {brokers}, storage: {{size: 4Gi}}}}\n");
+        text += &format!("spec:\n  replicas: {brokers}\n  storage: {{size: 4Gi}}\n");
+        if let Some(endpoint) = &self.endpoint {
+            text +=
+                &format!("  tieredStorage: {{bucket: 's3://{BUCKET}', endpoint: '{endpoint}'}}\n");
+            text += "  config: {klamm.remote.copy.max.lag.ms: '1000', log.retention.check.interval.ms: '1000'}\n";
+        }
         for Topic { name, partitions } in &self.topics {
             text += &head("Topic", name);
             text += &format!("spec:\n  clusterRef: {{name: shop}}\n  replicas: {brokers}\n");
             text += &format!("  partitions: {partitions}\n");
+            if self.endpoint.is_some() {
+                text += "  tiering: {localBytes: '1'}\n";
+            }
             if brokers > 1 {
                 text += &format!("  minInSyncReplicas: {}\n", brokers - 1);
             }
@@ -343,6 +381,7 @@ impl Server {
                 without_our_settings(&mut command);
                 // Requests cross from shard to shard, on a small machine as well.
                 command.env("KLAMM_SHARDS", "2");
+                command.envs([("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)]);
                 command
             }
             Launch::Kafka { .. } => {

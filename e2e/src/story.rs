@@ -17,6 +17,7 @@ use crate::order::Order;
 use crate::process::{Heard, Process, until};
 use crate::reaper::Reaper;
 use crate::report::{Line, Report};
+use crate::s3::S3Server;
 use crate::server::{Server, Topic, Wanted};
 
 const ORDERS: Topic = Topic { name: "order-placed", partitions: 12 };
@@ -46,14 +47,15 @@ const LIMIT: Duration = Duration::from_secs(90);
 const SILENCE: Duration = Duration::from_millis(500);
 
 /// Builds the library's program, tells the story to a server of so many brokers, and gives what failed.
-/// Where there are several they are killed one after another meanwhile.
+/// Where there are several they are killed one after another meanwhile. With a `store`, who reads everything once
+/// more gets most of it from there.
 ///
 /// # Errors
 /// When the story cannot be told at all, or its report not be written.
-pub fn tell(library: Library, brokers: u16) -> Result<Vec<String>> {
+pub fn tell(library: Library, brokers: u16, store: Option<&S3Server>) -> Result<Vec<String>> {
     let program = library.build()?;
     let (topics, groups) = (&[ORDERS, PAGE_VIEWS], &[INVENTORY, NOTIFICATION, ANALYTICS]);
-    let server = Server::launch(&Wanted { topics, groups, brokers })?;
+    let server = Server::launch(&Wanted { topics, groups, brokers, store })?;
     let calm = CALM + library.pause(PATIENT.session_ms);
     let reaper =
         if brokers > 1 { Some(Reaper::begin(server.hand()?, brokers, calm)) } else { None };
@@ -118,6 +120,7 @@ impl Story {
         self.note(Line::EveryOrder, &others)?;
         self.leave(&mut notification)?;
         drop(analytics);
+        self.server.until_tiered(ORDERS.name, PLACED[0] / 2)?;
         self.everything_once_more()?;
         self.page_views()
     }

@@ -1,5 +1,5 @@
 //! A real S3 server keeps the promises of a bucket, what is set up wrongly is told with its remedy, and what networks
-//! and overloaded stores do has an honest answer.
+//! and overloaded stores do has an honest answer. Clients cannot tell that old records come from there.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,8 +15,9 @@ use std::time::{Duration, Instant};
 use bucket::{Abilities, connect, probe};
 use bytes::Bytes;
 use config::{Properties, Settings};
-use e2e::cache;
+use e2e::library::Library;
 use e2e::s3::{Fault, OWNER, Proxy, S3Server, STRANGER, TOOLS};
+use e2e::{cache, server, story};
 use world::bucket::{BucketError, Condition, PART_BYTES_MIN};
 use world::real::RealOptions;
 use world::{Bucket, World};
@@ -83,7 +84,7 @@ fn what_is_wrong_is_told_with_its_remedy() {
         ("klamm.tier.ca.file", &own),
         ("klamm.tier.credentials.dir", &owner),
     ];
-    let dead = format!("https://127.0.0.1:{}", e2e::server::free_port().unwrap());
+    let dead = format!("https://127.0.0.1:{}", server::free_port().unwrap());
     for (key, value, told) in [
         ("klamm.tier.bucket", "s3://tier", "all is well"),
         ("klamm.tier.bucket", "s3://tear", "has no bucket tear; hint: create it"),
@@ -202,6 +203,11 @@ fn a_store_in_trouble_is_asked_again_and_never_misunderstood() {
         assert!(matches!(lost, Err(BucketError::Unavailable(_))), "{lost:?}");
         assert_eq!(bucket.get("b").await.unwrap().bytes, bytes("mine"));
 
+        // A store that refuses conditions is as one that passes over them.
+        next(1, "PUT", Fault::Status(501));
+        bucket.put("b", bytes("yours"), Condition::Absent).await.unwrap();
+        assert_eq!(bucket.get("b").await.unwrap().bytes, bytes("yours"));
+
         // A large object is whole although nobody said so.
         let part = Bytes::from(vec![7; PART_BYTES_MIN]);
         let mut upload = bucket.upload("c");
@@ -227,4 +233,18 @@ fn a_store_in_trouble_is_asked_again_and_never_misunderstood() {
         bucket.get("a").await.unwrap();
         assert!(begun.elapsed() < Duration::from_secs(4));
     });
+}
+
+/// By `klamm up`, whose topics keep a byte on disk.
+#[test]
+fn the_order_story_is_the_same_with_its_records_in_a_bucket() {
+    for library in [Library::Java, Library::Python, Library::FranzGo] {
+        let suite = format!("the story of {} with a bucket", library.name());
+        if cache::is_skipped(&suite, &[library.tools(), TOOLS].concat()).unwrap() {
+            continue;
+        }
+        let store = S3Server::start(&[server::BUCKET], false).unwrap();
+        let failures = story::tell(library, 1, Some(&store)).unwrap();
+        assert!(failures.is_empty(), "{suite}:\n{}", failures.join("\n"));
+    }
 }

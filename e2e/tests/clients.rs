@@ -12,7 +12,7 @@ fn tell(library: Library, brokers: u16) {
     if cache::is_skipped(&suite, library.tools()).unwrap() {
         return;
     }
-    let failures = story::tell(library, brokers).unwrap();
+    let failures = story::tell(library, brokers, None).unwrap();
     assert!(failures.is_empty(), "{suite}:\n{}", failures.join("\n"));
 }
 

@@ -52,6 +52,21 @@ fn a_declared_topic_is_created_with_its_settings() {
 }
 
 #[test]
+fn what_stays_on_disks_is_declared_and_tiering_can_be_ended() {
+    let place = place("partitions: 1, tiering: {localTime: 6h, localBytes: 5Gi}");
+    let now = settle(&place, 0);
+    let of_tiers = || {
+        let config = broker_topic(&place, "orders").expect("it was created").config;
+        let keys = ["remote.storage.enable", "local.retention.ms", "local.retention.bytes"];
+        keys.map(|key| config.get(key).cloned().unwrap_or_default())
+    };
+    assert_eq!(of_tiers(), ["true", "21600000", "5368709120"]);
+    place.apply(&topic("orders", "partitions: 1, tiering: {enabled: false}"));
+    settle(&place, now);
+    assert_eq!(of_tiers(), ["false", "", ""]);
+}
+
+#[test]
 fn an_edited_topic_grows_and_takes_its_new_settings() {
     let place = place("partitions: 3");
     let now = settle(&place, 0);

@@ -30,7 +30,7 @@ const GB: u64 = 1_000_000_000;
 const MIB: f64 = 1_048_576.0;
 /// What a virtual machine needs until its code is compiled: its cost fell for 5 GB.
 const WARM_UP_BYTES: u64 = 5 * GB;
-const RECORD_BYTES: usize = 1024;
+pub(crate) const RECORD_BYTES: usize = 1024;
 /// How long single records are sent.
 const SMALL_SECONDS: u64 = 8;
 /// How often a start is timed.

@@ -1,12 +1,12 @@
 //! Old segments, read from a bucket and from disks in turns: three brokers with a topic of each kind, a real S3 server
-//! beside them, and nothing in the page cache before a read. Clients of three languages must find every byte. Then a
-//! broker loses its disk: what is in the bucket does not have to come back.
+//! beside them, and nothing in the page cache before a read. Clients of three languages must find every byte. A broker
+//! loses its disk before there is anything in the bucket, and in the end: what is there does not have to come back.
 
 mod segments;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -19,37 +19,43 @@ use e2e::library::Library;
 use e2e::process::until_each;
 use e2e::s3::{OWNER, S3Server, TOOLS};
 
-use crate::compare::{bulk, median, whole};
+use crate::compare::{RECORD_BYTES, bulk, median, whole};
 use crate::disks::{BROKERS, bytes_of, launch};
+use crate::latency;
 use crate::load::{self, FetchArgs, Fetched, ProduceArgs, Target};
 use crate::server::{forget_peaks, peaks};
 
 /// The topics, by where their old segments are.
 const DISK: &str = "disk";
 const BUCKET: &str = "bucket";
+/// For what is written and read at once.
+const TAIL: &str = "tail";
 /// Bytes of values on disks at most: so many tell how fast disks are, and each is there three times.
 const DISK_BYTES_MAX: u64 = 2_000_000_000;
 /// Records per second that are sent: no more than the one disk takes of all brokers and the store, and leaders copy
 /// meanwhile.
 const RATE: u64 = 50_000;
-/// What takes the place of the first one when a disk is filled again: as much as is usual beside a bucket.
-const RECENT: &str = "recent";
+/// What disks alone have when one of them is filled again: as much as is usual beside a bucket.
 const RECENT_BYTES: u64 = 200_000_000;
-const SEGMENT: &str = "segment.bytes=67108864";
+/// How often that is done, each time.
+const REFILLS: usize = 3;
+const SEGMENT_BYTES: u64 = 64 << 20;
 const TIERED: [&str; 4] = [
     "remote.storage.enable=true",
-    "local.retention.ms=1",
+    "local.retention.bytes=1",
     "klamm.remote.copy.max.lag.ms=2000",
     "file.delete.delay.ms=0",
 ];
 /// Who reads all of it beside our own reader; Python does by librdkafka.
 const CLIENTS: [Library; 3] = [Library::Java, Library::Python, Library::FranzGo];
-/// How often disks are looked at meanwhile.
-const LOOK: Duration = Duration::from_secs(1);
+/// Disks on which nothing has changed for so long have let go of all that they will.
+const CALM: Duration = Duration::from_secs(10);
 /// How long segments may take until they are in the bucket alone, and a client until it has read them.
 const LIMIT: Duration = Duration::from_secs(1800);
 /// Of the speed of disks, the bucket has this much at least.
 const SPEED_MIN: f64 = 0.5;
+/// With all that is in the bucket, a disk is filled in so many times the time without it, at most.
+const REFILL_MAX: f64 = 2.0;
 /// Old segments take no more of a broker's memory, however many there are.
 const MEMORY_MAX: u64 = 128 << 20;
 const MIB: f64 = 1_048_576.0;
@@ -59,7 +65,7 @@ pub(crate) struct Args {
     /// The `klamm` binary, built for release.
     #[arg(long)]
     klamm: PathBuf,
-    /// How often each topic is read.
+    /// How often each topic is read, by each client.
     #[arg(long, default_value_t = 5)]
     pairs: usize,
     /// Bytes of values in the topic whose old segments are in the bucket.
@@ -84,29 +90,50 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let store = S3Server::start(&["tier"], false)?;
     let product = Product::Klamm(args.klamm.clone());
     let mut cluster = launch(product, folder.path(), settings(&store)?)?;
-    let disk = Target::of(&cluster, DISK, args.partitions)?;
-    let bucket = Target::of(&cluster, BUCKET, args.partitions)?;
-    let filled = fill(&disk, args.bytes.min(DISK_BYTES_MAX), &[]);
-    let records_on_disks = filled.with_context(|| cluster.notes())?;
-    let records = fill(&bucket, args.bytes, &TIERED).with_context(|| cluster.notes())?;
-    until_each(LOOK, "the bucket alone has old segments", LIMIT, || {
-        // Files go while they are counted.
-        let left = bytes_of(folder.path(), BUCKET);
-        Ok(left.is_ok_and(|left| left < args.bytes / 100).then_some(()))
-    })?;
-
+    let target = |cluster: &Cluster, topic| Target::of(cluster, topic, args.partitions);
+    let (disk, bucket) = (target(&cluster, DISK)?, target(&cluster, BUCKET)?);
+    create(&disk, &[])?;
+    let mut records_on_disks = fill(&cluster, DISK, args, RECENT_BYTES)?;
+    let without = refill(&mut cluster, DISK)?;
+    let more = args.bytes.min(DISK_BYTES_MAX).saturating_sub(RECENT_BYTES);
     let brokers = cluster.processes();
     forget_peaks(&brokers)?;
+    records_on_disks += fill(&cluster, DISK, args, more)?;
+    let disk = target(&cluster, DISK)?;
     cold(&disk, records_on_disks)?;
     let memory = peaks(&brokers)?;
-    let ratio = compare(args.pairs, (&disk, records_on_disks), (&bucket, records))?;
+
+    create(&bucket, &TIERED)?;
+    let records = fill(&cluster, BUCKET, args, args.bytes)?;
+    until_tiered(folder.path(), BUCKET, args)?;
+    let bucket = target(&cluster, BUCKET)?;
+    let topics = [(&disk, records_on_disks), (&bucket, records)];
+    let mut slowest = compare("our own reader", args.pairs, topics, |target, records| {
+        Ok(cold(target, records)?.cost.seconds)
+    })?;
     load::fetch(&whole(&bucket, records))?;
     println!("every byte of it is right");
-    read_by_clients(&cluster, &bucket)?;
+    slowest = slowest.min(read_by_clients(&cluster, args.pairs, topics)?);
+    follow_tail(&cluster, &bucket, records)?;
+    // All of it is due at once.
+    alter(&cluster, DISK, &TIERED)?;
+    until_tiered(folder.path(), DISK, args)?;
     let more = peaks(&brokers)?;
-    refill_twice(args, &mut cluster, &disk)?;
+
+    load::delete_topic(&disk)?;
+    alter(&cluster, BUCKET, &["klamm.remote.copy.max.lag.ms=3600000"])?;
+    fill(&cluster, BUCKET, args, RECENT_BYTES)?;
+    let with = refill(&mut cluster, BUCKET)?;
+    let mb = |bytes: u64| bytes / 1_000_000;
+    println!(
+        "with {} MB on disks, a broker with an empty one is in sync after {without:.1} s; \
+         with {} MB more in the bucket, after {with:.1} s (medians of {REFILLS})",
+        mb(RECENT_BYTES),
+        mb(args.bytes)
+    );
     check_memory(&memory, &more)?;
-    ensure!(ratio >= SPEED_MIN, "the bucket has to be {SPEED_MIN} times as fast as disks");
+    ensure!(with <= REFILL_MAX * without, "what is in the bucket has to be no matter for that");
+    ensure!(slowest >= SPEED_MIN, "the bucket has to be {SPEED_MIN} times as fast as disks");
     Ok(())
 }
 
@@ -118,14 +145,41 @@ fn settings(store: &S3Server) -> Result<Vec<String>> {
         // Who reads a second time reads from the bucket again.
         "klamm.tier.cache.bytes=0".to_owned(),
         "log.retention.check.interval.ms=1000".to_owned(),
+        // Our own writer and reader ask once who leads.
+        "auto.leader.rebalance.enable=false".to_owned(),
     ])
 }
 
-/// Creates a topic and sends so many bytes of values to it; gives how many records these are.
-fn fill(target: &Target, bytes: u64, settings: &[&str]) -> Result<u64> {
-    let settings = settings.iter().chain([&SEGMENT]).map(ToString::to_string);
-    load::prepare_topic(target, &settings.collect::<Vec<_>>())?;
-    Ok(load::produce(&ProduceArgs { rate: Some(RATE), ..bulk(target, bytes) })?.records)
+fn create(target: &Target, settings: &[&str]) -> Result<()> {
+    let settings =
+        settings.iter().map(ToString::to_string).chain([format!("segment.bytes={SEGMENT_BYTES}")]);
+    load::prepare_topic(target, &settings.collect::<Vec<_>>())
+}
+
+fn alter(cluster: &Cluster, topic: &str, settings: &[&str]) -> Result<()> {
+    let settings = settings.iter().flat_map(|setting| ["--config", *setting]);
+    let alter: Vec<&str> = ["topic", "alter", topic].into_iter().chain(settings).collect();
+    cluster.klamm(&alter).map(drop)
+}
+
+/// Sends so many bytes of values to a topic; gives how many records these are.
+fn fill(cluster: &Cluster, topic: &str, args: &Args, bytes: u64) -> Result<u64> {
+    let target = Target::of(cluster, topic, args.partitions)?;
+    let produced = load::produce(&ProduceArgs { rate: Some(RATE), ..bulk(&target, bytes) });
+    Ok(produced.with_context(|| cluster.notes())?.records)
+}
+
+/// Waits until disks have let go of a topic. Its newest byte stays there, with all of its segment.
+fn until_tiered(folder: &Path, topic: &str, args: &Args) -> Result<()> {
+    let newest = SEGMENT_BYTES * u64::try_from(args.partitions * BROKERS)?;
+    let mut before = u64::MAX;
+    let left = until_each(CALM, "the bucket alone has old segments", LIMIT, || {
+        // Files go while they are counted.
+        let Ok(left) = bytes_of(folder, topic) else { return Ok(None) };
+        Ok((std::mem::replace(&mut before, left) == left && left <= newest).then_some(left))
+    })?;
+    println!("{topic}: each disk keeps {} MB", left / 1_000_000 / u64::try_from(BROKERS)?);
+    Ok(())
 }
 
 fn empty_page_cache() -> Result<()> {
@@ -139,54 +193,88 @@ fn cold(target: &Target, records: u64) -> Result<Fetched> {
     load::fetch(&FetchArgs { verify: false, ..whole(target, records) })
 }
 
-/// In MiB per second.
-fn speed(fetched: &Fetched) -> f64 {
-    fetched.bytes as f64 / MIB / fetched.cost.seconds
-}
-
-/// Reads both topics in turns, and gives how fast the bucket is, with disks as 1. Both come with their records.
-fn compare(pairs: usize, disk: (&Target, u64), bucket: (&Target, u64)) -> Result<f64> {
+/// Has both topics read in turns, which come with their records, and gives how fast the bucket is, with disks as 1.
+/// `read` says how many seconds it took.
+fn compare(
+    who: &str,
+    pairs: usize,
+    topics: [(&Target, u64); 2],
+    mut read: impl FnMut(&Target, u64) -> Result<f64>,
+) -> Result<f64> {
     let mut ratios = Vec::new();
     for pair in 0..pairs {
-        let (disk, bucket) = if pair % 2 == 0 {
-            let disk = cold(disk.0, disk.1)?;
-            (disk, cold(bucket.0, bucket.1)?)
-        } else {
-            let bucket = cold(bucket.0, bucket.1)?;
-            (cold(disk.0, disk.1)?, bucket)
-        };
-        let (disk, bucket) = (speed(&disk), speed(&bucket));
-        println!("disks: {disk:.0} MiB/s; bucket: {bucket:.0} MiB/s");
+        let mut speeds = [0.0; 2];
+        for turn in [pair % 2, (pair + 1) % 2] {
+            let (target, records) = topics[turn];
+            speeds[turn] = records as f64 * RECORD_BYTES as f64 / MIB / read(target, records)?;
+        }
+        let [disk, bucket] = speeds;
+        println!("{who}: disks {disk:.0} MiB/s, bucket {bucket:.0} MiB/s");
         ratios.push(bucket / disk);
     }
     let ratio = median(ratios.into_iter());
-    println!("the bucket is {ratio:.2} times as fast as disks (median of {pairs})");
+    println!("{who}: the bucket is {ratio:.2} times as fast as disks (median of {pairs})");
     Ok(ratio)
 }
 
-/// Has clients read all of a topic, none of which is in the page cache: each must come to the same as our own reader.
-fn read_by_clients(cluster: &Cluster, target: &Target) -> Result<()> {
-    let expected = digests(target)?;
+/// The same with each client, which must come to the same as our own reader each time; gives the least.
+fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2]) -> Result<f64> {
+    let expected = topics.map(|(target, _)| Ok((&target.topic, digests(target)?)));
+    let expected: BTreeMap<_, _> = expected.into_iter().collect::<Result<_>>()?;
+    let mut slowest = f64::INFINITY;
     for library in CLIENTS {
         let name = library.name();
         if cache::is_skipped(&format!("old segments in {name}"), library.tools())? {
             continue;
         }
         let program = library.build()?;
-        empty_page_cache()?;
-        let begun = Instant::now();
-        let mut reader = program.digest(&cluster.bootstrap(), &target.topic)?;
-        let status = reader.wait(LIMIT)?;
-        ensure!(status.success(), "{name} has ended with {status}\n{}", reader.notes());
-        let heard = reader.take().into_iter();
-        let found = heard.filter_map(|heard| match heard.event {
-            Event::Digest { partition, records, crc } => Some((partition, (records, crc))),
-            _ => None,
-        });
-        let found: BTreeMap<i32, (u64, u64)> = found.collect();
-        ensure!(found == expected, "{name} has read {found:?}, not {expected:?}");
-        println!("{name} reads the same, in {:.0} s", begun.elapsed().as_secs_f64());
+        slowest = slowest.min(compare(name, pairs, topics, |target, _| {
+            empty_page_cache()?;
+            let begun = Instant::now();
+            let mut reader = program.digest(&cluster.bootstrap(), &target.topic)?;
+            let status = reader.wait(LIMIT)?;
+            ensure!(status.success(), "{name} has ended with {status}\n{}", reader.notes());
+            let seconds = begun.elapsed().as_secs_f64();
+            let found = reader.take().into_iter().filter_map(|heard| match heard.event {
+                Event::Digest { partition, records, crc } => Some((partition, (records, crc))),
+                _ => None,
+            });
+            let (found, expected): (BTreeMap<_, _>, _) =
+                (found.collect(), &expected[&target.topic]);
+            ensure!(found == *expected, "{name} has read {found:?}, not {expected:?}");
+            Ok(seconds)
+        })?);
     }
+    Ok(slowest)
+}
+
+/// Tells how long new records take to their reader while all is quiet, and while another one catches up.
+fn follow_tail(cluster: &Cluster, bucket: &Target, records: u64) -> Result<()> {
+    let target = Target::of(cluster, TAIL, bucket.partitions)?;
+    let p99 = |is_quiet: bool| {
+        create(&target, &[])?;
+        let (target, rate, record_bytes) = (target.clone(), 1000, RECORD_BYTES);
+        let args =
+            latency::Args { target, rate, seconds: 5, warm_up: 2, record_bytes, batch_records: 1 };
+        empty_page_cache()?;
+        let p99 = std::thread::scope(|scope| {
+            let reader = (!is_quiet).then(|| scope.spawn(|| cold(bucket, records)));
+            let measured = latency::run(&args)?;
+            if let Some(reader) = reader {
+                if reader.is_finished() {
+                    println!("all was read before that was over; hint: more --bytes");
+                }
+                reader.join().expect("it does not panic")?;
+            }
+            anyhow::Ok(measured.p99_ms)
+        });
+        load::delete_topic(&args.target)?;
+        p99
+    };
+    let (quiet, beside) = (p99(true)?, p99(false)?);
+    println!(
+        "p99 of new records: {quiet:.1} ms, and {beside:.1} ms while the bucket is read at full speed"
+    );
     Ok(())
 }
 
@@ -206,31 +294,21 @@ fn digests(target: &Target) -> Result<BTreeMap<i32, (u64, u64)>> {
     Ok(partitions.into_iter().map(digest).collect())
 }
 
-/// Tells how long it takes to fill an empty disk when the others have much, and when they have little: what the bucket
-/// has should not count.
-fn refill_twice(args: &Args, cluster: &mut Cluster, disk: &Target) -> Result<()> {
-    let much = refill(cluster, &[DISK, BUCKET])?.as_secs_f64();
-    load::delete_topic(disk)?;
-    fill(&Target::of(cluster, RECENT, args.partitions)?, RECENT_BYTES, &[])?;
-    let little = refill(cluster, &[RECENT, BUCKET])?.as_secs_f64();
-    let mb = |bytes: u64| bytes / 1_000_000;
-    println!("with {} MB in the bucket, a broker with an empty disk is in sync", mb(args.bytes));
-    println!("after {much:.1} s if disks have {} MB", mb(args.bytes.min(DISK_BYTES_MAX)));
-    println!("after {little:.1} s if disks have {} MB", mb(RECENT_BYTES));
-    Ok(())
-}
-
-/// Gives a broker an empty disk, and tells how long it takes until it has what it should of these topics.
-fn refill(cluster: &mut Cluster, topics: &[&str]) -> Result<Duration> {
-    cluster.kill(BROKERS)?;
-    cluster.replace_disk(BROKERS)?;
-    let begun = Instant::now();
-    cluster.start_broker(BROKERS)?;
-    cluster.wait_until_ready(BROKERS)?;
-    for topic in topics {
+/// Gives a broker an empty disk, several times, and tells how many seconds it takes until it is in sync for a topic.
+fn refill(cluster: &mut Cluster, topic: &str) -> Result<f64> {
+    let mut seconds = Vec::new();
+    for _ in 0..REFILLS {
+        cluster.kill(BROKERS)?;
+        cluster.replace_disk(BROKERS)?;
+        let begun = Instant::now();
+        cluster.start_broker(BROKERS)?;
+        cluster.wait_until_ready(BROKERS)?;
         cluster.settle(topic)?;
+        seconds.push(begun.elapsed().as_secs_f64());
     }
-    Ok(begun.elapsed())
+    // Whoever is measured next has all brokers lead.
+    cluster.elect_preferred(topic)?;
+    Ok(median(seconds.into_iter()))
 }
 
 /// Tells the most memory that each broker has had, without old segments in a bucket and with them.

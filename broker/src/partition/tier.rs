@@ -2,10 +2,12 @@
 //! there.
 //!
 //! All that is in the bucket is committed. A leader whose log ends before that would give offsets away that are taken,
-//! so it does not lead until its log begins behind; a follower begins there when what it lacks is nowhere else.
+//! so it does not lead until its log begins behind; a follower begins there when what it lacks is nowhere else. Nor does
+//! anybody lead by a pointer from before the quorum was recovered: there may be more in the bucket than that says.
 
 use engine::LeaderEpoch;
 use engine::log::Producers;
+use engine::metadata::has_skipped;
 use engine::tier::{Manifest, Tier};
 use storage::{Behind, RemoveJob};
 
@@ -18,6 +20,8 @@ pub(super) struct Lack {
     pub(super) is_due: bool,
     /// Somebody is at it.
     is_under_way: bool,
+    /// The leader epoch in which nothing was found in the bucket that could take the place of an old pointer.
+    searched_in: Option<LeaderEpoch>,
 }
 
 impl Partition {
@@ -29,7 +33,25 @@ impl Partition {
         let had_standing = |it: &Settings| it.place.isr.contains(me) || it.place.elr.contains(me);
         let is_last = before.is_some_and(|before| !had_standing(before));
         let may_differ = place.isr == [*me] && (is_last || !self.is_as_copied(tier));
-        may_differ || self.log.state().end() < tier.end
+        may_differ || self.log.state().end() < tier.end || self.doubtful_tier().is_some()
+    }
+
+    /// The pointer, if this broker is to lead, and those who were lost with the quorum's majority may have changed it.
+    pub(crate) fn doubtful_tier(&self) -> Option<Tier> {
+        let Settings { me, place, tier, is_copy, .. } = &self.settings;
+        let is_its_turn = place.leader == Some(*me) && !is_copy;
+        let is_searched = self.lack.searched_in == Some(place.leader_epoch);
+        tier.filter(|tier| {
+            is_its_turn && !is_searched && has_skipped(tier.epoch, place.leader_epoch)
+        })
+    }
+
+    /// Under this epoch, the bucket had no manifest that is whole and tells as much as that pointer: waiting brings none.
+    pub(crate) fn found_no_tier(&mut self, epoch: LeaderEpoch) {
+        if self.doubtful_tier().is_some() && self.settings.place.leader_epoch == epoch {
+            self.lack.searched_in = Some(epoch);
+            self.lack.is_due = self.may_lack(None);
+        }
     }
 
     /// Whether this log is known to have the same records as the bucket, as far as it goes. Its standing does not tell: who
@@ -67,7 +89,8 @@ impl Partition {
     pub(crate) fn plan_behind(&mut self, tier: &Tier, manifest: &Manifest, producers: Producers) {
         // One that an earlier leader has asked for may be under way: the checkpoints allow for no other.
         let is_cut = self.cut_due.is_some() || self.unsettled;
-        if is_cut || !self.lacks_tier() || self.settings.tier.as_ref() != Some(tier) {
+        let is_sure = self.settings.tier.as_ref() == Some(tier) && self.doubtful_tier().is_none();
+        if is_cut || !self.lacks_tier() || !is_sure {
             return;
         }
         let (start, end) = (self.log.state().start(), self.log.state().end());

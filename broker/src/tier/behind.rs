@@ -1,5 +1,6 @@
 //! Logs that begin behind what is in the bucket: a follower's, when its leader has no longer on disk what follows
-//! (`OFFSET_MOVED_TO_TIERED_STORAGE`), and a leader's that lacks some of it, before it leads.
+//! (`OFFSET_MOVED_TO_TIERED_STORAGE`), and a leader's that lacks some of it, before it leads. After a recovery of the
+//! quorum, a leader first finds out how much is there.
 //!
 //! ```text
 //! manifest ─► leader epochs      its last segment ─► producers      checkpoints ─► the log begins anew ─► checkpoints
@@ -14,7 +15,9 @@ use engine::tier::{Manifest, Tier};
 use world::tasks::spawn_local;
 
 use super::Tiers;
+use super::draft::{Draft, Facts, Undone};
 use super::read::Unread;
+use crate::controller::Link;
 use crate::partition::{PartitionId, PartitionRef};
 use crate::replication::cut;
 use crate::shard::Shard;
@@ -31,32 +34,64 @@ pub(crate) fn begin_behind(shard: &Rc<Shard>, partition: &PartitionRef) {
     spawn_local(async move {
         let mut is_told = false;
         while partition.borrow_mut().still_lacks_tier() {
-            let (id, tier) = {
-                let partition = partition.borrow();
-                (partition.id, partition.settings.tier)
-            };
-            // Metadata may come later than the leader's word.
-            if let Some(tier) = tier {
-                match shard.shared.tiers.end(id, tier).await {
-                    Ok((manifest, producers)) => {
-                        partition.borrow_mut().plan_behind(&tier, &manifest, producers);
-                        cut(&shard, &[Rc::clone(&partition)]).await;
-                        if !partition.borrow().lacks_tier() {
-                            continue;
-                        }
-                    }
-                    Err(error) if !std::mem::replace(&mut is_told, true) => {
-                        tracing::warn!(
-                            partition = %partition.borrow().name(), %error,
-                            "this replica waits for the bucket: what it lacks is nowhere else"
-                        );
-                    }
-                    Err(_) => {}
-                }
+            match step(&shard, &partition).await {
+                Ok(()) if !partition.borrow().lacks_tier() => continue,
+                Err(error) if !std::mem::replace(&mut is_told, true) => tracing::warn!(
+                    partition = %partition.borrow().name(), %error,
+                    "this replica waits for the bucket: it may lack what is nowhere else"
+                ),
+                Ok(()) | Err(_) => {}
             }
             shard.shared.world.clock.sleep(PAUSE).await;
         }
     });
+}
+
+/// Does what can be done about it now.
+async fn step(shard: &Rc<Shard>, partition: &PartitionRef) -> Result<(), Undone> {
+    if partition.borrow().doubtful_tier().is_some() {
+        renew(shard, partition).await?;
+    }
+    if partition.borrow().lacks_tier() {
+        let (id, tier) = (partition.borrow().id, partition.borrow().settings.tier);
+        // Metadata may come later than the leader's word.
+        let Some(tier) = tier else { return Ok(()) };
+        let (manifest, producers) = shard.shared.tiers.end(id, tier).await?;
+        partition.borrow_mut().plan_behind(&tier, &manifest, producers);
+    }
+    cut(shard, &[Rc::clone(partition)]).await;
+    Ok(())
+}
+
+/// Has a recovered quorum point to the newest manifest that is whole, be it that which it knows: no later leader has to
+/// look again.
+async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
+    let (shared, tiers) = (&shard.shared, &shard.shared.tiers);
+    let mut facts = Facts::of(&partition.borrow());
+    let (id, epoch, known) = (facts.id, facts.epoch, facts.tier);
+    if !tiers.is_on() {
+        partition.borrow_mut().found_no_tier(epoch);
+        return Ok(());
+    }
+    // Who is left of the former life copies no more from here on.
+    tiers.claim(shared).await?;
+    let tells_all = |newest: &Tier| known.is_none_or(|known| newest.end >= known.end);
+    let manifest = match tiers.newest(id, known).await?.filter(tells_all) {
+        Some(newest) => {
+            facts.start = facts.start.max(newest.start);
+            // A manifest whose segments have all expired does not tell where they ended.
+            facts.tier = known.map(|known| Tier { end: newest.end, ..known });
+            tiers.found(id, &newest.name()).await?
+        }
+        None => None,
+    };
+    match manifest {
+        Some(manifest) => {
+            Draft::of(tiers, facts, manifest, true).commit(shared, &Link::new(shared)).await?;
+        }
+        None => partition.borrow_mut().found_no_tier(epoch),
+    }
+    Ok(())
 }
 
 impl Tiers {

@@ -13,9 +13,11 @@ use engine::log::compact::Compaction;
 use engine::tier::{Entry, Manifest, ObjectKind, ObjectName, Stored};
 use storage::{BucketPass, BucketSegment, CompactError};
 use tokio::sync::OwnedSemaphorePermit;
+use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
 use super::draft::{Draft, Undone};
+use super::read::Unread;
 use super::{Tiers, key};
 
 /// A pass that is under way.
@@ -25,14 +27,16 @@ pub(super) struct Pass {
     is_learning: bool,
     /// What is next begins here, or ends behind it.
     next: Offset,
+    /// It goes by a manifest that does not count yet.
+    pub(super) is_ahead: bool,
     /// Keys take memory: there is one pass at a time.
     _turn: OwnedSemaphorePermit,
 }
 
 impl Pass {
-    pub(super) fn new(job: BucketPass, turn: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(job: BucketPass, turn: OwnedSemaphorePermit, is_ahead: bool) -> Self {
         let Compaction { from: next, keeps_all, .. } = job.plan();
-        Self { next, job: Some(job), is_learning: !keeps_all, _turn: turn }
+        Self { next, job: Some(job), is_learning: !keeps_all, is_ahead, _turn: turn }
     }
 
     /// The keys are known, or as many as there is room for: from now on segments are written anew, from the first on.
@@ -106,7 +110,14 @@ impl Draft<'_> {
         let (mut segments, manifest) =
             (Vec::with_capacity(group.len()), Arc::new(self.manifest.clone()));
         for stored in group {
-            segments.push(self.bring(pass, *stored, &manifest).await?);
+            match self.bring(pass, *stored, &manifest).await {
+                // Nothing has changed by that: the next step is the same.
+                Err(
+                    Undone::Bucket(BucketError::Unavailable(_))
+                    | Undone::Unread(Unread::Bucket(BucketError::Unavailable(_))),
+                ) => return Ok(0),
+                brought => segments.push(brought?),
+            }
         }
         let had: u64 = group.iter().map(|it| it.log_bytes).sum();
         if pass.is_learning {
@@ -127,7 +138,7 @@ impl Draft<'_> {
         let copy = self.tiers.upload(key(self.facts.id, &name), copy).await?;
         let left = copy.map_err(CompactError::Read)?.stored(epoch, id);
         self.manifest.replace(left, self.tiers.clock.wall_ms());
-        pass.next = left.end;
+        (pass.next, pass.is_ahead) = (left.end, true);
         self.has_changed = true;
         Ok(had + left.log_bytes)
     }

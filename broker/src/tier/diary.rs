@@ -26,6 +26,8 @@ pub(super) struct Diary {
     pub(super) expires_at: Duration,
     /// When objects are looked for that nothing names.
     pub(super) sweeps_at: Duration,
+    /// When that is due for the last time, for what has failed.
+    leftovers_at: Duration,
     /// Who wants to hear of that.
     asked: Vec<oneshot::Sender<Swept>>,
     /// When it is looked whether what is in the bucket is to be compacted.
@@ -47,6 +49,7 @@ impl Diary {
             pause: PAUSE_MIN,
             expires_at: now,
             sweeps_at: now + grace,
+            leftovers_at: now + grace,
             asked: Vec::new(),
             compacts_at: now,
             pass: None,
@@ -68,9 +71,32 @@ impl Diary {
         self.asked.push(tell);
     }
 
-    /// It was looked for that.
-    pub(super) fn swept(&mut self, swept: &Swept, next_at: Duration) {
-        self.sweeps_at = next_at;
+    /// It was looked for that. What was left a moment ago a store may not have listed yet.
+    pub(super) fn swept(&mut self, swept: &Swept, now: Duration, pause: Duration) {
+        let leftovers_at = Some(self.leftovers_at).filter(|at| *at > now);
+        self.sweeps_at = (now + pause).min(leftovers_at.unwrap_or(Duration::MAX));
+        self.tell(swept);
+    }
+
+    /// Something may have been left, which may go after `grace`. What was left before does not wait for that.
+    pub(super) fn left_something(&mut self, now: Duration, grace: Duration) {
+        self.leftovers_at = now + grace;
+        self.sweeps_at = self.sweeps_at.min(self.leftovers_at);
+    }
+
+    /// A pointer may have been changed, or may yet be: what seems to be named by nothing may come to count.
+    pub(super) fn doubt(&mut self, now: Duration, grace: Duration) {
+        self.sweeps_at = now + grace;
+    }
+
+    /// What the pass has done so far is in the manifest that counts.
+    pub(super) fn committed(&mut self) {
+        if let Some(pass) = &mut self.pass {
+            pass.is_ahead = false;
+        }
+    }
+
+    fn tell(&mut self, swept: &Swept) {
         for tell in self.asked.drain(..) {
             // Whoever asked may have left.
             let _ = tell.send(swept.clone());
@@ -83,14 +109,14 @@ impl Diary {
         self.told.clear();
     }
 
-    /// A turn has failed. It may have left something, which may yet come to count: whether a pointer was changed can be
-    /// in doubt. Says whether that is news.
+    /// A turn has failed. Says whether that is news.
     pub(super) fn failed(&mut self, now: Duration, grace: Duration, why: &str) -> bool {
         self.rests_until = now + self.pause;
         self.pause = (self.pause * 2).min(PAUSE_MAX);
-        self.swept(&Err(why.to_owned()), now + grace);
-        // What it has done is not in the manifest that counts.
-        self.pass = None;
+        self.left_something(now, grace);
+        self.tell(&Err(why.to_owned()));
+        // A pass may take hours, so it outlasts a failure that has lost nothing of it; but others wait for its memory.
+        self.pass.take_if(|pass| pass.is_ahead || self.pause == PAUSE_MAX);
         let is_news = self.told != why;
         why.clone_into(&mut self.told);
         is_news
@@ -114,11 +140,26 @@ mod tests {
         };
         let mut told = ask(&mut diary);
         assert!(diary.is_due(second, false));
-        diary.swept(&Ok(3), second + grace);
+        diary.swept(&Ok(3), second, grace);
         assert_eq!((told.try_recv(), diary.is_due(second, false)), (Ok(Ok(3)), false));
         let mut told = ask(&mut diary);
         assert!(diary.failed(second, grace, "gone") && !diary.failed(second, grace, "gone"));
         assert_eq!(told.try_recv(), Ok(Err("gone".to_owned())));
         assert!(diary.rests(2 * second) && !diary.rests(4 * second));
+    }
+
+    #[test]
+    fn a_sweep_follows_each_failure_and_only_a_doubt_puts_one_off() {
+        let (at, grace) = (Duration::from_secs, Duration::from_secs(60));
+        let mut diary = Diary::new(LeaderEpoch(1), at(0), grace);
+        diary.failed(at(50), grace, "gone");
+        assert_eq!(diary.sweeps_at, at(60));
+        diary.swept(&Ok(0), at(60), at(1000));
+        assert_eq!(diary.sweeps_at, at(110));
+        diary.doubt(at(100), grace);
+        diary.failed(at(100), grace, "no answer");
+        assert_eq!(diary.sweeps_at, at(160));
+        diary.swept(&Ok(0), at(160), at(1000));
+        assert_eq!(diary.sweeps_at, at(1160));
     }
 }

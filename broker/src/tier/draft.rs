@@ -25,7 +25,7 @@ use super::load::unreadable;
 use super::read::Unread;
 use super::{Tiers, key, millis};
 use crate::controller::Link;
-use crate::partition::PartitionId;
+use crate::partition::{Partition, PartitionId};
 use crate::shared::Shared;
 
 /// Why a manifest was not replaced.
@@ -70,6 +70,24 @@ pub(super) struct Facts {
     pub(super) hole: Option<Range<Offset>>,
 }
 
+impl Facts {
+    /// As they are now, for one who leads or is about to.
+    pub(super) fn of(partition: &Partition) -> Self {
+        let (log, settings) = (&partition.log, &partition.settings);
+        Self {
+            id: partition.id,
+            epoch: settings.place.leader_epoch,
+            tier: settings.tier,
+            // What is on local disk as well stays there until that is gone: it may be tiered again.
+            start: if settings.leaves_bucket { log.local_start() } else { log.state().start() },
+            here_alone: log.untiered_bytes(),
+            config: Arc::clone(&settings.log),
+            epochs: log.epochs().clone(),
+            hole: log.hole(),
+        }
+    }
+}
+
 /// The next manifest.
 pub(super) struct Draft<'a> {
     pub(super) tiers: &'a Arc<Tiers>,
@@ -85,13 +103,22 @@ pub(super) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
+    /// Begins with this manifest.
+    pub(super) fn of(
+        tiers: &'a Arc<Tiers>,
+        facts: Facts,
+        manifest: Manifest,
+        has_changed: bool,
+    ) -> Self {
+        let (start, uncopied, made) = (facts.start, None, Vec::new());
+        Self { tiers, facts, manifest, start, has_changed, uncopied, made }
+    }
+
     /// Begins with what the quorum knows, or with what it has forgotten.
     pub(super) async fn open(tiers: &'a Arc<Tiers>, facts: Facts) -> Result<Self, Undone> {
         let (id, start) = (facts.id, facts.start);
-        let begin = |manifest, facts, has_changed| {
-            let (uncopied, made) = (None, Vec::new());
-            Ok(Self { tiers, facts, manifest, start, has_changed, uncopied, made })
-        };
+        let begin =
+            |manifest, facts, has_changed| Ok(Self::of(tiers, facts, manifest, has_changed));
         let missing = match (&facts.hole, facts.tier) {
             (Some(hole), _) => hole.clone(),
             (None, None) => return begin(Manifest::default(), facts, false),
@@ -109,9 +136,11 @@ impl<'a> Draft<'a> {
         match found {
             Some(manifest) => begin(manifest, facts, true),
             None if missing.is_empty() => begin(Manifest::default(), facts, true),
-            // Older brokers left gaps between the segments of compacted logs: nothing is missing there. And where the
-            // manifest is lost, that is what is told: its segments, and those on this disk, may all be there.
-            None if facts.config.compact || facts.hole.is_none() => {
+            // Where the manifest is lost, that is what is told: its segments, and those on this disk, may all be there. And
+            // older brokers left gaps between the segments of compacted logs: but then nobody has copied anything of those.
+            None if facts.hole.is_none()
+                || (facts.config.compact && !tiers.has_any(id, &missing).await?) =>
+            {
                 let known = match facts.tier {
                     Some(tier) => tiers.settle(move |tiers| tiers.manifest(id, &tier)).await?,
                     None => Arc::default(),

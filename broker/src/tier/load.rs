@@ -16,6 +16,8 @@ use super::Tiers;
 use super::cache::{Key, Load, Look, Part};
 use super::read::Unread;
 
+/// What a piece takes beside its content, about: a quiet topic has thousands that are hardly larger.
+const PIECE_BYTES: usize = 1024;
 /// Objects that are remembered as missing; more are not told.
 const MISSED_MAX: usize = 1000;
 
@@ -63,7 +65,7 @@ impl Tiers {
         let begun = self.requests.begin(Box::new(move || {
             Box::pin(async move {
                 let loaded = tiers.get(&key, range).await.and_then(|bytes| {
-                    let len = bytes.len();
+                    let len = bytes.len() + PIECE_BYTES;
                     let piece: Arc<dyn Any + Send + Sync> = Arc::new(read(bytes)?);
                     Ok((piece, len))
                 });
@@ -77,7 +79,7 @@ impl Tiers {
 
     async fn get(&self, key: &Key, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
         // Of many who want something, the first ones get it soon.
-        let _turn = self.loads.acquire().await;
+        let mut turn = self.loads.acquire().await;
         let (its, cache) = (*key, Arc::clone(&self.disk_cache));
         let is_part = matches!(key.part, Part::Bytes(_));
         if is_part
@@ -90,6 +92,12 @@ impl Tiers {
         let bytes = match range {
             Some(range) => {
                 let (wanted, end) = (range.end - range.start, range.end);
+                if is_part {
+                    // Manifests do not wait behind records.
+                    drop(turn);
+                    self.rates.fetch.admit(&*self.clock, wanted).await;
+                    turn = self.loads.acquire().await;
+                }
                 let part = self.requests.get_soon(name.clone(), range).await?;
                 if part.len() as u64 != wanted {
                     return Err(BucketError::NotFound(format!("{name} ends before {end}")));
@@ -98,6 +106,7 @@ impl Tiers {
             }
             None => self.requests.get(name).await?.bytes,
         };
+        drop(turn);
         self.figures.loaded_from_bucket.one();
         self.figures.read.add(bytes.len() as u64);
         if is_part {

@@ -13,7 +13,7 @@
 //!
 //! | file | what is there |
 //! | --- | --- |
-//! | `requests` | how the bucket is asked: not by shards, with deadlines, and less while it does not answer |
+//! | `requests` | how the bucket is asked: not by shards, with deadlines, at rates that people set, and less while it does not answer |
 //! | `owner` | whose the bucket is: nobody else may write or remove |
 //! | `tend` | a leader's turn with a partition, when something is due |
 //! | `diary` | what it remembers between turns |
@@ -86,6 +86,7 @@ pub(crate) use verify::Verified;
 
 use self::cache::Cache;
 use self::disk_cache::DiskCache;
+use self::requests::rates::Rates;
 use self::requests::{Requests, Right};
 use crate::metrics::Counter;
 use crate::partition::PartitionId;
@@ -96,6 +97,7 @@ const LOADS_AT_ONCE: usize = 8;
 /// The bucket, as all threads of a broker see it.
 pub(crate) struct Tiers {
     requests: Requests,
+    rates: Rates,
     cache: Cache,
     disk_cache: Arc<DiskCache>,
     log_dir: LogDir,
@@ -148,8 +150,11 @@ impl Tiers {
         let bytes_max = settings.tier_cache_bytes;
         let disk_cache = DiskCache::new(&world.disk, &world.clock, data_dir, bytes_max);
         let (requests, carrier) = Requests::new(world, bucket);
+        let rates = Rates::default();
+        rates.follow(settings);
         let tiers = Self {
             requests,
+            rates,
             cache: Cache::default(),
             disk_cache: Arc::new(disk_cache),
             log_dir,

@@ -20,7 +20,23 @@ use super::read::Unread;
 use super::{Tiers, key};
 use crate::partition::PartitionId;
 
+/// Whether a manifest has the same records as a log with these epochs, for some offsets and all that it has behind them.
+/// Else what was written here since would be taken for copied.
+fn agrees(manifest: &Manifest, epochs: &Epochs, offsets: &Range<Offset>) -> bool {
+    manifest.agrees_with(epochs, offsets.start, manifest.end().unwrap_or(0).max(offsets.end))
+}
+
 impl Tiers {
+    /// Whether a segment in the bucket begins at one of these offsets, whether anything names it or not.
+    pub(super) async fn has_any(
+        &self,
+        id: PartitionId,
+        offsets: &Range<Offset>,
+    ) -> Result<bool, BucketError> {
+        let segments = self.objects(id, ObjectKind::Segment).await?;
+        Ok(segments.iter().any(|name| offsets.contains(&name.base)))
+    }
+
     /// The newest manifest that names all that is `missing`, and agrees with the `epochs` of the log.
     pub(super) async fn rescue(
         self: &Arc<Self>,
@@ -31,7 +47,7 @@ impl Tiers {
         for name in self.manifests(id).await? {
             let Some(manifest) = self.found(id, &name).await? else { continue };
             let manifest = Arc::new(manifest);
-            let agrees = manifest.agrees_with(epochs, missing.start, missing.end);
+            let agrees = agrees(&manifest, epochs, missing);
             if agrees && self.has_all(id, &manifest, missing).await? {
                 tracing::warn!(
                     topic_id = %id.topic, partition = id.index, from = missing.start, to = missing.end,
@@ -56,7 +72,7 @@ impl Tiers {
             let Some(manifest) = self.found(id, &name).await? else { continue };
             let manifest = Arc::new(manifest);
             let known = lost.start..manifest.end().unwrap_or(0).clamp(lost.start, lost.end);
-            let agrees = manifest.agrees_with(epochs, known.start, known.end);
+            let agrees = agrees(&manifest, epochs, &known);
             if agrees && self.has_all(id, &manifest, &known).await? {
                 let mut manifest = Manifest::clone(&manifest);
                 let missing = self.add_unnamed(id, &mut manifest, lost.end, epochs).await?;

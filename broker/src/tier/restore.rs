@@ -203,7 +203,7 @@ impl Tiers {
     }
 
     /// The pointer to the newest manifest of a partition that is whole; `known` is the one that the state had.
-    async fn newest(
+    pub(super) async fn newest(
         self: &Arc<Self>,
         id: PartitionId,
         known: Option<Tier>,

@@ -17,8 +17,9 @@ use super::requests::Right;
 use crate::partition::{PartitionId, PartitionRef};
 use crate::shard::Shard;
 
-/// How often it is looked whose turn has come.
+/// How often it is looked whose turn has come, unless all have theirs more often.
 const LOOK: Duration = Duration::from_secs(3600);
+const LOOK_MIN: Duration = Duration::from_secs(60);
 /// Bytes per second that a shard reads for this.
 const RATE: u64 = 8 << 20;
 
@@ -31,13 +32,15 @@ pub(crate) async fn scrub(shard: Rc<Shard>) {
     let clock = &shared.world.clock;
     let mut from_ms = clock.wall_ms();
     loop {
-        clock.sleep(LOOK).await;
+        let interval_ms = shared.state().settings.broker.tier_verify_interval_ms;
+        let interval =
+            u64::try_from(interval_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        clock.sleep(interval.map_or(LOOK, |interval| interval.clamp(LOOK_MIN, LOOK))).await;
         if shared.tiers.requests.rests(&[Right::Get]) {
             // Those whose turn it is have it when the bucket answers again.
             continue;
         }
         let to_ms = clock.wall_ms();
-        let interval_ms = shared.state().settings.broker.tier_verify_interval_ms;
         if interval_ms > 0 {
             let is_due = |id: ObjectId| id.is_due(from_ms..to_ms, interval_ms);
             for partition in shard.open_partitions() {

@@ -16,7 +16,7 @@ use crate::shared::Shared;
 impl Tiers {
     /// Removes objects of a partition that nothing names: `manifest` is what `tier` points to, and the caller leads
     /// under `epoch`, and copies nothing meanwhile. What a later leader has made is not its business. Says how many
-    /// there were, and after how long those may go that are too young: who leads no more may yet have written them.
+    /// there were, and after how long the first of those may go that are too young: who leads no more may yet have written them.
     pub(super) async fn sweep(
         self: &Arc<Self>,
         shared: &Shared,
@@ -37,9 +37,8 @@ impl Tiers {
                 if name.epoch > epoch || is_manifest || self.is_named(id, manifest, &name).await? {
                     continue;
                 }
-                let young = self.is_young_for(&name);
-                if young.is_some() {
-                    wait = wait.max(young);
+                if let Some(young) = self.is_young_for(&name) {
+                    wait = Some(wait.map_or(young, |wait| young.min(wait)));
                 } else {
                     let orphans = match name.kind {
                         ObjectKind::Manifest => &mut manifests,

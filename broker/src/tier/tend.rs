@@ -32,6 +32,8 @@ const LOOK: Duration = Duration::from_secs(1);
 const AT_ONCE: usize = 4;
 /// How often a leader looks for objects that nothing names, though nothing has failed.
 const SWEEP_EVERY: Duration = Duration::from_secs(24 * 3600);
+/// So often at most while such objects come of age, one after another: each time all of the partition is listed.
+const SWEEPS_PER_GRACE: u32 = 10;
 /// How often it is looked whether what is in the bucket is worth being written anew, though nothing was copied.
 const COMPACT_EVERY: Duration = Duration::from_secs(300);
 /// How often a partition looks whether it may have the only pass of a broker.
@@ -62,6 +64,7 @@ pub(crate) async fn tend(shard: Rc<Shard>) {
     let shared = &shard.shared;
     loop {
         shared.world.clock.sleep(LOOK).await;
+        shared.tiers.rates.follow(&shared.state().settings.broker);
         for partition in shard.open_partitions() {
             tending.look(&partition);
         }
@@ -205,9 +208,14 @@ impl Tending {
             }
             _ => false,
         };
-        let (error, now) = (error.to_string(), shared.now().tick);
+        // A refusal may be of a second try, whose first one counts.
+        let is_in_doubt = matches!(error, Undone::Uncommitted(_));
+        let (error, now, grace) = (error.to_string(), shared.now().tick, shared.tiers.grace + LOOK);
         self.with_diary(partition.id, |diary| {
-            if diary.failed(now, shared.tiers.grace + LOOK, &error) && !is_told {
+            if is_in_doubt {
+                diary.doubt(now, grace);
+            }
+            if diary.failed(now, grace, &error) && !is_told {
                 let name = partition.name();
                 tracing::warn!(partition = %name, error, "old segments of a partition stay where they are");
             }
@@ -248,6 +256,7 @@ impl Tending {
         }
         let (has_changed, uncopied) = (draft.has_changed, draft.uncopied.take());
         let (tier, manifest) = draft.commit(shared, &self.link).await?;
+        self.with_diary(id, Diary::committed);
         if sweeps && shared.membership.may_lead(shared.now()) {
             let swept = tiers.sweep(shared, id, epoch, tier.as_ref(), &manifest).await;
             self.swept(partition, swept.map_err(|error| error.to_string()));
@@ -273,9 +282,8 @@ impl Tending {
         tracing::warn!(
             partition = %partition.name(), %error, "what is in the bucket stays as it is for now"
         );
-        // It may have left something.
-        let sweeps_at = shared.now().after(shared.tiers.grace + LOOK);
-        self.with_diary(partition.id, |diary| diary.sweeps_at = diary.sweeps_at.min(sweeps_at));
+        let (now, grace) = (shared.now().tick, shared.tiers.grace + LOOK);
+        self.with_diary(partition.id, |diary| diary.left_something(now, grace));
     }
 
     fn swept(&self, partition: &PartitionRef, swept: Result<(usize, Option<Duration>), String>) {
@@ -285,16 +293,16 @@ impl Tending {
                 if *count > 0 {
                     tracing::info!(partition = %partition.name(), count, "removed objects that nothing names");
                 }
-                wait.map_or(SWEEP_EVERY, |wait| SWEEP_EVERY.min(wait + LOOK))
+                let more = shared.tiers.grace / SWEEPS_PER_GRACE;
+                wait.map_or(SWEEP_EVERY, |wait| SWEEP_EVERY.min(wait + more))
             }
             Err(error) => {
                 tracing::debug!(partition = %partition.name(), error, "objects that nothing names stay");
                 shared.tiers.grace
             }
         };
-        let next = shared.now().after(pause);
-        let swept = swept.map(|(count, _)| count);
-        self.with_diary(partition.id, |diary| diary.swept(&swept, next));
+        let (swept, now) = (swept.map(|(count, _)| count), shared.now().tick);
+        self.with_diary(partition.id, |diary| diary.swept(&swept, now, pause));
     }
 
     /// Goes on to compact what is in the bucket, or has small segments there become one, if it is worth it. Says
@@ -333,7 +341,8 @@ impl Tending {
                 let Some(plan) = draft.compaction().await? else { return Ok(false) };
                 let bytes_max = shared.cleaner_bytes_max();
                 let job = partition.borrow().log.bucket_pass(plan, self.shard.now(), bytes_max);
-                Pass::new(job, turn)
+                // The plan is about the draft, whose chunks may have been opened for it.
+                Pass::new(job, turn, draft.has_changed)
             }
         };
         let moved = draft.compact(&mut pass).await?;
@@ -355,32 +364,17 @@ impl Tending {
     fn facts(&self, partition: &PartitionRef) -> Result<Option<(Facts, Option<CopyJob>)>, Undone> {
         let (shared, now) = (&self.shard.shared, self.shard.now());
         let partition = partition.borrow();
-        let Some(epoch) = partition.leads_under() else { return Ok(None) };
         let state = shared.state();
         let known = state.image.topic_by_id(partition.id.topic);
         let known = known.and_then(|topic| topic.tiers.get(&partition.id.index));
-        if !shared.membership.may_lead(now) || known != partition.settings.tier.as_ref() {
+        let leads = partition.is_leader() && shared.membership.may_lead(now);
+        if !leads || known != partition.settings.tier.as_ref() {
             return Ok(None);
         }
         state.image.check_tiers()?;
         if state.image.life().is_none() {
             return Ok(None);
         }
-        let log = &partition.log;
-        let facts = Facts {
-            id: partition.id,
-            epoch,
-            tier: partition.settings.tier,
-            // What is on local disk as well stays there until that is gone: it may be tiered again.
-            start: match partition.settings.leaves_bucket {
-                true => log.local_start(),
-                false => log.state().start(),
-            },
-            here_alone: log.untiered_bytes(),
-            config: Arc::clone(&partition.settings.log),
-            epochs: log.epochs().clone(),
-            hole: log.hole(),
-        };
-        Ok(Some((facts, log.copy_job(now))))
+        Ok(Some((Facts::of(&partition), partition.log.copy_job(now))))
     }
 }

@@ -14,7 +14,7 @@ use super::Tiers;
 use super::requests::{Right, in_time};
 
 /// MiB of all segments that are on their way at the same time.
-pub(super) const ROOM_MIB: usize = 32;
+pub(super) const ROOM_MIB: usize = 24;
 /// MiB of a part.
 pub(super) const PART_MIB: u32 = 8;
 const PART_BYTES: usize = (PART_MIB as usize) << 20;
@@ -70,6 +70,7 @@ impl Tiers {
             if !is_last {
                 self.requests.count_more(Right::Upload, std::mem::replace(&mut requests, 1));
             }
+            self.rates.copy.admit(&*self.clock, part.len() as u64).await;
             send_part(&*self.clock, upload, &part, is_last).await?;
             self.figures.copied.add(part.len() as u64);
             if is_last {

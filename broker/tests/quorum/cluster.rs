@@ -139,6 +139,11 @@ impl Cluster {
         self.more.borrow_mut().push((key, value));
     }
 
+    /// They do not have this one any more.
+    pub(crate) fn unset(&self, key: &str) {
+        self.more.borrow_mut().retain(|(other, _)| *other != key);
+    }
+
     /// Starts a broker that does not run.
     pub(crate) fn start(&self, id: i32) {
         let process = Rc::new(Process::default());

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::checks;
-use crate::faults::FaultKind;
+use crate::faults::{FaultKind, tiers};
 use crate::storm::Outcome;
 
 /// One run, as a line of the campaign's file.
@@ -112,6 +112,13 @@ impl Totals {
         totals
     }
 
+    /// It is about the bucket: then it proves nothing, either, unless faults have met each step there.
+    pub fn expect_mishaps(&mut self) {
+        for name in tiers::MISHAPS {
+            self.faults.entry(name.to_owned()).or_default();
+        }
+    }
+
     /// Why the campaign proves nothing, or what it disproved; empty if all is well.
     pub fn failures(&self) -> Vec<String> {
         let never = |counts: &BTreeMap<String, u64>, what: &str| -> Vec<String> {
@@ -154,6 +161,16 @@ mod tests {
         without.evaluated.insert("recovers".to_owned(), 0);
         let failures = Totals::of(&[without], 3).failures();
         assert_eq!(failures, ["pause was never struck", "recovers was never evaluated"]);
+    }
+
+    #[test]
+    fn a_campaign_about_the_bucket_fails_if_a_step_was_never_met() {
+        let mut trial = trial(1);
+        trial.faults.extend(tiers::MISHAPS.map(|name| (name.to_owned(), 1)));
+        trial.faults.remove("crash_in_commit");
+        let mut totals = Totals::of(&[trial], 3);
+        totals.expect_mishaps();
+        assert_eq!(totals.failures(), ["crash_in_commit was never struck"]);
     }
 
     #[test]

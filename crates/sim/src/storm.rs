@@ -14,7 +14,7 @@ use world::clock::LocalFuture;
 use world::simulated::{HostId, Simulation, SimulationOptions, Trace};
 
 use crate::checks;
-use crate::faults::{Fault, FaultKind, Schedule, Struck};
+use crate::faults::{Fault, FaultKind, Schedule, Struck, tiers};
 use crate::history::{Event, History};
 use crate::panics::Panics;
 
@@ -68,6 +68,9 @@ pub trait System {
     /// Adds the clients' hosts and starts them. They work until they are stopped.
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory);
 
+    /// Ends their processes.
+    fn stop_clients(&self, _simulation: &Simulation) {}
+
     /// Topics that may have lost what was acknowledged shortly before a power loss, after so many.
     fn lossy(&self, power_losses: usize) -> Vec<String>;
 
@@ -84,7 +87,7 @@ pub struct Outcome {
     pub elapsed: Duration,
     /// Records that were acknowledged.
     pub acked: u64,
-    /// How often each kind of fault struck.
+    /// How often each kind of fault struck, and each of [`tiers::MISHAPS`] came about.
     pub faults: BTreeMap<&'static str, u64>,
     /// How often each property was evaluated.
     pub evaluated: BTreeMap<&'static str, u64>,
@@ -96,9 +99,11 @@ impl Outcome {
     /// Whether the run had enough in it to say anything: 10 seconds, 200 acknowledged records, 3
     /// faults with a recovery among them.
     pub fn counts(&self) -> bool {
-        let restarts = FaultKind::ALL.iter().filter(|kind| kind.is_restart());
-        let restarts: u64 = restarts.filter_map(|kind| self.faults.get(kind.name())).sum();
-        let faults: u64 = self.faults.values().sum();
+        let struck = |is_one: fn(FaultKind) -> bool| -> u64 {
+            let kinds = FaultKind::ALL.into_iter().filter(|kind| is_one(*kind));
+            kinds.filter_map(|kind| self.faults.get(kind.name())).sum()
+        };
+        let (faults, restarts) = (struck(|_| true), struck(FaultKind::is_restart));
         self.elapsed >= Duration::from_secs(10) && self.acked >= 200 && faults >= 3 && restarts >= 1
     }
 }
@@ -159,6 +164,10 @@ async fn weather(
     history.borrow_mut().record(Event::Healed);
     settle(simulation, history).await;
     upkeep.end(simulation, &mut struck).await;
+    if system.has_bucket(simulation) {
+        tiers::harm_collection(simulation, system, &hosts, &mut struck).await;
+        struck.extend(simulation.bucket_mishaps());
+    }
     let collected = simulation.within(COLLECT, system.collect(simulation, history)).await;
     (simulation.elapsed(), struck, collected.is_some())
 }

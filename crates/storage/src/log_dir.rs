@@ -378,7 +378,7 @@ impl LogDir {
         notes: &[u8],
         epochs: &Epochs,
     ) -> Result<BucketSegment, ReadError> {
-        BucketSegment::new(*stored, notes, epochs.clone(), Arc::clone(&self.inner.buffers))
+        BucketSegment::new(*stored, notes, epochs, Arc::clone(&self.inner.buffers))
     }
 
     /// Gives back memory that reads have not needed since the last call. Cheap: call it every few seconds.

@@ -381,6 +381,32 @@ fn a_bucket_keeps_conditions_and_loses_answers() {
 }
 
 #[test]
+fn a_process_is_held_up_behind_the_request_that_somebody_waits_for() {
+    let simulation = simulation(15);
+    simulation.run(async {
+        let (host, second) = (simulation.add_host("a"), Duration::from_secs(1));
+        let (bucket, others) =
+            (simulation.bucket(host), simulation.bucket(simulation.add_host("b")));
+        let is_it = |what: &str| what.starts_with("put 2");
+        let puts = async {
+            for key in ["1", "2"] {
+                bucket.put(key, Bytes::new(), Condition::None).await.unwrap();
+            }
+            simulation.elapsed()
+        };
+        let holds = async {
+            let _held = simulation.hold_at_bucket(host, is_it, second).await.unwrap();
+            assert_eq!(others.list("", None, 10).await.unwrap(), ["1", "2"]);
+            simulation.sleep(10 * second).await;
+        };
+        assert!(tokio::join!(puts, holds).0 > 10 * second);
+        assert!(simulation.hold_at_bucket(host, is_it, second).await.is_none());
+        let put = bucket.put("2", Bytes::new(), Condition::None);
+        assert!(simulation.within(second, put).await.is_some(), "nobody waits any more");
+    });
+}
+
+#[test]
 fn a_write_that_failed_may_still_happen_and_not_for_ever() {
     let simulation = simulation(14);
     simulation.run(async {

@@ -212,6 +212,8 @@ fn report(outcomes: &[Outcome]) -> Result<ExitCode> {
         sum(|it| it.verdict.read),
         sum(|it| it.verdict.commits),
     );
+    let fewest = outcomes.iter().map(|outcome| outcome.verdict.acked).min();
+    println!("the fewest that were acknowledged in a run: {}", fewest.unwrap_or(0));
     let converged = outcomes.iter().filter_map(|outcome| outcome.converged_ms);
     println!(
         "all in sync after {} ms at most; no partition took nothing for longer than {} ms",

@@ -23,7 +23,7 @@ const LISTS_MAX: usize = 1000;
 /// What goes wrong with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Nobody hears of it; the answer is this status: 500, 503.
+    /// Nobody hears of it; the answer is this status: 500, 501, 503.
     Status(u16),
     /// Nobody hears of it; the answer is that the clocks are too far apart.
     Skewed,
@@ -134,6 +134,7 @@ impl Shared {
             thread::sleep(time);
         }
         let answer = match fault {
+            Some(Fault::Status(501)) => refusal(501, "NotImplemented"),
             Some(Fault::Status(503)) => refusal(503, "SlowDown"),
             Some(Fault::Status(status)) => refusal(status, "InternalError"),
             Some(Fault::Skewed) => refusal(403, "RequestTimeTooSkewed"),

@@ -336,6 +336,24 @@ fn bucket() -> Row {
             ["86400 * sum(", &rate("klamm_bucket_requests_dollars_total"), ")"].concat(),
         )
         .wide(6),
+        Panel::lines(
+            "Traffic with the bucket",
+            "Bps",
+            "What is read is for consumers, for compaction, and to find what has rotted.",
+            "written",
+            ["sum(", &rate("klamm_bucket_written_bytes_total"), ")"].concat(),
+        )
+        .and("read", ["sum(", &rate("klamm_bucket_read_bytes_total"), ")"].concat())
+        .wide(12),
+        Panel::lines(
+            "Where old records come from",
+            "ops",
+            "Pieces that were not in memory: from the cache on disk (a hit), or from the bucket (a miss). If the same \
+             records are read again and again, a larger klamm.tier.cache.bytes saves requests.",
+            "{{source}}",
+            ["sum by (source) (", &rate("klamm_bucket_loads_total"), ")"].concat(),
+        )
+        .wide(12),
     ];
     Row { title: "Bucket", panels }
 }

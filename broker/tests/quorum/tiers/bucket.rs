@@ -14,7 +14,7 @@ use client::{
     Acks, Admin, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Producer, ProducerOptions,
     ProducerRecord, TopicPartition,
 };
-use engine::tier::{ObjectKind, ObjectName};
+use engine::tier::{ObjectId, ObjectKind, ObjectName};
 use world::Bucket;
 use world::bucket::{BucketError, Condition, Object, Upload};
 use world::clock::LocalFuture;
@@ -60,10 +60,15 @@ pub(crate) async fn create(cluster: &Cluster, replicas: i16, more: &[(&str, &str
 pub(crate) async fn create_at(cluster: &Cluster, through: i32, on: i32) -> Admin {
     create_on(cluster, through, TOPIC, &[on]).await;
     let admin = Admin::new(cluster.clients());
-    let changes = SMALL.iter().map(|(key, value)| (key.to_string(), Some(value.to_string())));
+    alter(&admin, &SMALL).await;
+    admin
+}
+
+/// Changes settings of the topic.
+pub(crate) async fn alter(admin: &Admin, settings: &[(&str, &str)]) {
+    let changes = settings.iter().map(|(key, value)| (key.to_string(), Some(value.to_string())));
     let topic = ConfigResource::Topic(TOPIC.to_owned());
     admin.alter_configs(&topic, &changes.collect(), false).await.expect("they are changed");
-    admin
 }
 
 /// What the record with this number holds: another one has something else everywhere.
@@ -158,6 +163,16 @@ pub(crate) async fn objects(cluster: &Cluster, kind: ObjectKind) -> Vec<ObjectNa
     let keys = keys(cluster).await;
     let names = keys.iter().filter_map(|key| key.rsplit('/').next()?.parse().ok());
     names.filter(|name: &ObjectName| name.kind == kind).collect()
+}
+
+/// Leaves a segment beside the others that nothing names, as a broker does that dies before its manifest is there.
+pub(crate) async fn leave_orphan(cluster: &Cluster, made_ms: i64) -> String {
+    let segment = keys(cluster).await.into_iter().find(|key| key.ends_with(".segment"));
+    let segment = segment.expect("there is one");
+    let (head, _) = segment.rsplit_once('-').expect("it has an id");
+    let orphan = format!("{head}-{:032x}.segment", ObjectId::new(made_ms, [1; 10]).0);
+    bucket(cluster).put(&orphan, Bytes::new(), Condition::None).await.expect("it is written");
+    orphan
 }
 
 /// Nothing is in the bucket twice, or for nobody.

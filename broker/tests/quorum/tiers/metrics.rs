@@ -7,10 +7,10 @@ use super::bucket::{SETTINGS, TOPIC, create, has_all, only_active_left, produce}
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::topics::create_on;
 
-const HTTP: (&str, &str) = ("klamm.http.listener", "{address}:9644");
+pub(super) const HTTP: (&str, &str) = ("klamm.http.listener", "{address}:9644");
 
 /// What these brokers say of one thing, added up.
-async fn told(cluster: &Cluster, by: &[i32], series: &str) -> f64 {
+pub(super) async fn told(cluster: &Cluster, by: &[i32], series: &str) -> f64 {
     let mut sum = 0.0;
     for id in by {
         let page = cluster.metrics(*id).await;

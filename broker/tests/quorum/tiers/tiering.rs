@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{ConfigResource, OffsetAt};
+use client::admin::OffsetAt;
 use client::{Admin, Producer, ProducerOptions, ProducerRecord};
 use engine::tier::ObjectKind;
 use wire::fetch::request::{FetchPartition, FetchTopic};
@@ -21,7 +21,6 @@ use super::bucket::{
     leader, nothing_leaked, objects, only_active_left, partition, produce, read, segments, value,
 };
 use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
-use crate::recover::recover;
 use crate::topics::{self, create_on, in_sync, reassign};
 use crate::upkeep::ask;
 
@@ -295,38 +294,6 @@ fn what_is_in_the_bucket_outlives_the_only_disk() {
 }
 
 #[test]
-fn what_a_recovered_quorum_has_forgotten_is_found_in_the_bucket() {
-    /// Has no vote, and all records.
-    const HOLDER: i32 = 4;
-    run_with(322, &SETTINGS, async |cluster| {
-        cluster.start(HOLDER);
-        let through = cluster.settle().await;
-        create_at(cluster, through, HOLDER).await;
-        produce(cluster, 0..200).await;
-        only_active_left(cluster, &[HOLDER]).await;
-        cluster.simulation.sleep(Duration::from_secs(2)).await;
-        // What is copied from here on node 1 does not hear of.
-        cluster.kill(1);
-        cluster.within(Duration::from_secs(10), "others decide", |it| it.leader().is_some()).await;
-        let before = segments(cluster, HOLDER)[0];
-        produce(cluster, 200..400).await;
-        let is_later =
-            |it: &Cluster| matches!(segments(it, HOLDER)[..], [base] if base > before + 100);
-        cluster.within(Duration::from_secs(100), "more is in the bucket alone", is_later).await;
-        [2, 3].into_iter().for_each(|id| cluster.kill(id));
-        recover(cluster, 1);
-        [2, 3].into_iter().for_each(|id| cluster.wipe(id));
-        cluster.start(1);
-        cluster.simulation.sleep(Duration::from_secs(30)).await;
-        has_all(cluster, 0, 400).await;
-        produce(cluster, 400..500).await;
-        cluster.simulation.sleep(SWEPT).await;
-        has_all(cluster, 0, 500).await;
-        nothing_leaked(cluster).await;
-    });
-}
-
-#[test]
 fn nothing_is_left_of_a_deleted_topic() {
     run_with(330, &SETTINGS, async |cluster| {
         cluster.settle().await;
@@ -337,22 +304,6 @@ fn nothing_is_left_of_a_deleted_topic() {
         admin.delete_topic(TOPIC).await.expect("it is deleted");
         cluster.simulation.sleep(SWEPT).await;
         assert_eq!(keys(cluster).await, ["owner"]);
-    });
-}
-
-#[test]
-fn what_is_in_the_bucket_stays_readable_when_tiering_is_switched_off() {
-    run_with(332, &SETTINGS, async |cluster| {
-        cluster.settle().await;
-        let admin = create(cluster, 3, &[]).await;
-        produce(cluster, 0..200).await;
-        only_active_left(cluster, &NODES).await;
-        let off = ("remote.storage.enable".to_owned(), Some("false".to_owned()));
-        let topic = ConfigResource::Topic(TOPIC.to_owned());
-        admin.alter_configs(&topic, &[off].into(), false).await.expect("it is switched off");
-        produce(cluster, 200..400).await;
-        cluster.simulation.sleep(SWEPT).await;
-        has_all(cluster, 0, 400).await;
     });
 }
 
@@ -614,25 +565,5 @@ fn what_a_former_leader_writes_late_is_removed() {
         bucket(cluster).put(&late, Bytes::new(), Condition::None).await.expect("it is written");
         cluster.simulation.sleep(SWEPT).await;
         assert!(!keys(cluster).await.contains(&late));
-    });
-}
-
-#[test]
-fn what_nothing_names_is_removed_when_somebody_asks_for_it() {
-    run_with(351, &SETTINGS, async |cluster| {
-        cluster.settle().await;
-        let admin = create(cluster, 3, &[]).await;
-        produce(cluster, 0..200).await;
-        only_active_left(cluster, &NODES).await;
-        cluster.simulation.sleep(SWEPT).await;
-        let known = keys(cluster).await;
-        // As a broker leaves it that died before its manifest was there.
-        let segment = known.iter().find(|key| key.ends_with(".segment")).expect("there is one");
-        let (head, _) = segment.rsplit_once('-').expect("it has an id");
-        let orphan = format!("{head}-{:032x}.segment", 1);
-        bucket(cluster).put(&orphan, Bytes::new(), Condition::None).await.expect("it is written");
-        assert_eq!(admin.sweep_partition(&partition()).await.expect("it is led"), 1);
-        assert_eq!(admin.sweep_deleted_topics().await.expect("somebody decides"), 0);
-        assert_eq!(keys(cluster).await, known);
     });
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::Config;
 use aws_sdk_s3::config::retry::RetryConfig;
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
 use config::BrokerConfig;
@@ -210,16 +211,26 @@ impl Bucket for S3 {
     ) -> LocalFuture<Result<String, BucketError>> {
         let key = key.to_owned();
         self.request(move |store, client| async move {
-            let put = client.put_object().bucket(&store.name).key(store.key(&key));
-            let put = put.body(ByteStream::from(bytes));
-            let sent = match &condition {
-                Condition::None => put.send().await,
-                Condition::Absent => {
-                    put.if_none_match("*").customize().config_override(once()).send().await
-                }
-                Condition::Tag(tag) => {
-                    put.if_match(tag).customize().config_override(once()).send().await
-                }
+            let put = || {
+                let put = client.put_object().bucket(&store.name).key(store.key(&key));
+                put.body(ByteStream::from(bytes.clone()))
+            };
+            let conditional = match &condition {
+                Condition::None => None,
+                Condition::Absent => Some(put().if_none_match("*")),
+                Condition::Tag(tag) => Some(put().if_match(tag)),
+            };
+            let sent = match conditional {
+                Some(put) => Some(put.customize().config_override(once()).send().await),
+                None => None,
+            };
+            // A store that refuses conditions is as one that passes over them: the probe tells of both.
+            let is_understood = |sent: &Result<_, SdkError<_>>| {
+                sent.as_ref().err().and_then(ProvideErrorMetadata::code) != Some("NotImplemented")
+            };
+            let sent = match sent.filter(is_understood) {
+                Some(sent) => sent,
+                None => put().send().await,
             };
             match sent {
                 Ok(put) => Ok(put.e_tag.unwrap_or_default()),

@@ -305,6 +305,18 @@ settings! {
         /// room when the volume is almost full.
         tier_cache_bytes: i64 =
             row("klamm.tier.cache.bytes", Kind::Long, "1073741824").valid(Valid::AtLeast(0));
+        /// How many bytes of segments a broker may send to the bucket per second, on average (KIP-956). What has to wait
+        /// stays on the disks alone for longer.
+        tier_copy_rate: i64 =
+            row("remote.log.manager.copy.max.bytes.per.second", Kind::Long, "9223372036854775807")
+                .valid(Valid::AtLeast(1))
+                .cluster_wide();
+        /// How many bytes of records a broker may read of the bucket for its consumers per second, on average (KIP-956).
+        /// What it has in its caches does not count.
+        tier_fetch_rate: i64 =
+            row("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, "9223372036854775807")
+                .valid(Valid::AtLeast(1))
+                .cluster_wide();
         /// How long it takes until each segment in the bucket was read once, to find those that have rotted; -1 reads none.
         tier_verify_interval_ms: i64 =
             row("klamm.tier.verify.interval.ms", Kind::Long, "2592000000").valid(Valid::AtLeast(-1));

@@ -79,7 +79,7 @@ settings! {
             .valid(Valid::OneOf(&["auto", "fsync", "replicated"]))
             .aliases(&[same("klamm.durability")]);
         /// How long a record of a tiered topic may be on the brokers' disks alone: a segment is closed when it is this
-        /// old, and copied. It is what is lost at most if all disks are.
+        /// old, and copied. It is what is lost at most if all disks are, beside what `remote.copy.lag.*` holds back on purpose.
         remote_copy_max_lag_ms: i64 = row("klamm.remote.copy.max.lag.ms", Kind::Long, "3600000")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("klamm.remote.copy.max.lag.ms")]);

@@ -6,6 +6,7 @@
 //! ```
 
 use std::fmt::Write;
+use std::ops::Range;
 
 use crate::ids::{LeaderEpoch, Offset};
 
@@ -43,6 +44,14 @@ impl Epochs {
     /// The epochs, ascending.
     pub fn starts(&self) -> &[EpochStart] {
         &self.starts
+    }
+
+    /// Those in which the records at these offsets were written.
+    #[must_use]
+    pub fn within(&self, offsets: Range<Offset>) -> Self {
+        let first = self.starts.partition_point(|it| it.start <= offsets.start).saturating_sub(1);
+        let begun = self.starts[first..].iter().take_while(|it| it.start < offsets.end);
+        Self { starts: begun.copied().collect() }
     }
 
     /// The newest epoch.
@@ -177,6 +186,16 @@ mod tests {
             epochs.assign(LeaderEpoch(epoch), start);
         }
         epochs
+    }
+
+    #[test]
+    fn some_offsets_have_the_epochs_that_they_had_among_all() {
+        let all = epochs(&[(1, 2), (3, 5), (4, 6), (7, 9)]);
+        for (from, to) in (0..12).flat_map(|from| (from + 1..12).map(move |to| (from, to))) {
+            let some = all.within(from..to);
+            assert!((from..to).all(|at| some.epoch_of(at) == all.epoch_of(at)), "{from}..{to}");
+        }
+        assert_eq!(all.within(5..9), epochs(&[(3, 5), (4, 6)]));
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub use internal::{
     CONSUMER_OFFSETS, TRANSACTION_STATE, internal_topics_lack_replicas, is_internal,
     new_internal_topic,
 };
-pub use lives::{Life, Remains, RestoreError, RestoredTopic};
+pub use lives::{Life, Remains, RestoreError, RestoredTopic, has_skipped};
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};
 pub use partitions::{
     AlterPartition, AlterPartitionError, AlterPartitionReply, CommitTier, CommitTierError,

@@ -20,7 +20,7 @@ use anyhow::{Result, bail};
 use campaign::Program;
 use clap::Parser;
 use sim::campaign::{Totals, Trial};
-use sim::klamm::Klamm;
+use sim::klamm::{Klamm, has_bucket};
 use sim::panics::Panics;
 use sim::storm;
 
@@ -37,6 +37,9 @@ struct Args {
     /// Seeds to run: `A..B`, the last not among them.
     #[arg(long, default_value = "0..60", value_parser = range)]
     seeds: Range<u64>,
+    /// Only those of them in which old segments go to a bucket: every fourth.
+    #[arg(long)]
+    bucket: bool,
     /// One seed only, told in full.
     #[arg(long)]
     seed: Option<u64>,
@@ -61,6 +64,12 @@ struct Args {
     /// Stop at the first seed in which this property is broken, and succeed only if there is one.
     #[arg(long, value_name = "PROPERTY", conflicts_with = "fail_fast")]
     until: Option<String>,
+}
+
+impl Args {
+    fn wants(&self, seed: u64) -> bool {
+        self.seeds.contains(&seed) && (!self.bucket || has_bucket(seed))
+    }
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
@@ -124,7 +133,7 @@ fn many(args: &Args) -> Result<()> {
         Some(file) => campaign::resumed(Program::Storm, file, &commit)?.0,
         None => Vec::new(),
     };
-    trials.retain(|trial| args.seeds.contains(&trial.seed) && trial.brokers == args.brokers);
+    trials.retain(|trial| args.wants(trial.seed) && trial.brokers == args.brokers);
     let done: BTreeSet<u64> = trials.iter().map(|trial| trial.seed).collect();
     let begun = Instant::now();
     let before = trials.len();
@@ -150,7 +159,7 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
                     if seed >= args.seeds.end || enough.load(Ordering::Relaxed) {
                         return;
                     }
-                    if done.contains(&seed) {
+                    if done.contains(&seed) || !args.wants(seed) {
                         continue;
                     }
                     let outcome = storm::run(&Klamm::new(args.brokers), seed, 0, panics);
@@ -181,7 +190,10 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
 }
 
 fn report(trials: &[Trial], args: &Args) -> Result<()> {
-    let totals = Totals::of(trials, args.brokers);
+    let mut totals = Totals::of(trials, args.brokers);
+    if args.bucket {
+        totals.expect_mishaps();
+    }
     let (counted, uncounted) = totals.trials;
     println!("runs: {counted} count, {uncounted} do not; {} acknowledged records", totals.acked);
     for (what, counts) in [("fault", &totals.faults), ("property", &totals.evaluated)] {

@@ -6,6 +6,7 @@
 //! | `budget` | how much of it the brokers promise to bear |
 //! | `themes` | schedules for a single situation |
 //! | `perform` | how each kind is done to a simulation, and undone |
+//! | `tiers` | how faults are made to meet each step of a copy to the bucket, and of its collection |
 //! | `upkeep` | what the system does to itself meanwhile, because people ask for it |
 //! | `flushed` | what a machine could have brought to its disk before it lost power |
 
@@ -13,6 +14,7 @@ mod budget;
 mod flushed;
 mod perform;
 mod themes;
+pub mod tiers;
 mod upkeep;
 
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use world::simulated::{BucketFaults, HostId, NetFaults, PoolLatency, Random, Sim
 
 use super::flushed::Flushed;
 use super::upkeep::Upkeep;
-use super::{Fault, FaultKind, Schedule, Struck, millis};
+use super::{Fault, FaultKind, Schedule, Struck, millis, tiers};
 use crate::storm::System;
 
 /// Room on a sound disk, far more than a run needs.
@@ -53,12 +53,20 @@ impl Schedule {
         let mut weather = Weather { simulation, system, flushed, failing, filling };
         // What really happened of each.
         let mut happened: BTreeMap<usize, Fault> = BTreeMap::new();
+        // Behind a fault that has waited for its moment, all is so much later.
+        let mut waited = Duration::ZERO;
         for (due, step) in self.steps(hosts) {
-            simulation.sleep(due.saturating_sub(simulation.elapsed())).await;
+            simulation.sleep((due + waited).saturating_sub(simulation.elapsed())).await;
             match step {
                 Step::Strike(at) => {
                     let fault = weather.within_budget(&self.faults[at]).await;
                     let fault = &*happened.entry(at).insert_entry(fault).into_mut();
+                    let (began, first) = (simulation.elapsed(), fault.hosts(hosts)[0]);
+                    let _held = match system.has_bucket(simulation) {
+                        true => tiers::aim(simulation, fault, first, &mut struck).await,
+                        false => None,
+                    };
+                    waited += simulation.elapsed().saturating_sub(began);
                     let mut any = false;
                     for host in fault.hosts(hosts) {
                         if fault.kind.is_upkeep() {
@@ -133,9 +141,7 @@ impl Fault {
             0 => BucketFaults { refused: 1000, ..usual },
             1 => BucketFaults { latency: millis(500, 5000), ..usual },
             2 => BucketFaults { answer_lost: 500, ..usual },
-            _ => {
-                BucketFaults { refused: 100, answer_lost: 100, late: 200, stale_list: 500, ..usual }
-            }
+            _ => tiers::flaky(),
         }
     }
 }

@@ -28,8 +28,8 @@ pub(super) const TOPIC: [(&str, &str); 5] = [
     ("file.delete.delay.ms", "0"),
 ];
 
-/// Whether there is a bucket in this run.
-pub(super) fn is_used(seed: u64) -> bool {
+/// Whether there is a bucket in the run of a seed.
+pub fn is_used(seed: u64) -> bool {
     seed % 4 == 1
 }
 

@@ -40,6 +40,8 @@ mod read;
 mod replicas;
 mod upkeep;
 
+pub use bucket::is_used as has_bucket;
+
 /// What the names of all brokers begin with; their number follows.
 const BROKER: &str = "broker-";
 const PORT: u16 = 9092;
@@ -228,12 +230,16 @@ impl System for Klamm {
         }
     }
 
-    fn collect(&self, simulation: &Simulation, history: &SharedHistory) -> LocalFuture<()> {
+    fn stop_clients(&self, simulation: &Simulation) {
         for host in simulation.hosts() {
             if !simulation.name(host).starts_with(BROKER) {
                 simulation.kill(host);
             }
         }
+    }
+
+    fn collect(&self, simulation: &Simulation, history: &SharedHistory) -> LocalFuture<()> {
+        self.stop_clients(simulation);
         let auditor = simulation.add_host("auditor");
         let world = simulation.world(auditor);
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));

@@ -24,6 +24,8 @@ use crate::swaps::{Look, Swaps};
 
 /// One entry of the indexes per so many bytes: more than on disk, as larger parts are read.
 const INDEX_INTERVAL: u32 = 64 << 10;
+/// Room beside a part: for a batch as large as topics take by default.
+const BEYOND_MAX: usize = (1 << 20) + 12;
 
 /// Gives the object of a segment, part by part, and then what a manifest says of it.
 pub struct CopyJob {
@@ -178,7 +180,12 @@ impl CopyJob {
     fn read(&mut self, len: usize) -> Result<(), ReadError> {
         let file = self.open()?;
         let left = usize::try_from(self.size - self.next.0).unwrap_or(usize::MAX);
-        self.ready.reserve_exact(len.min(left).saturating_sub(self.ready.len()));
+        // The last batch reaches beyond a part, and notes follow the last one: if it had to grow for that, all of it would
+        // be in memory twice.
+        let beyond = BEYOND_MAX.min(left / 64 + 1024);
+        let room =
+            len.saturating_add(BEYOND_MAX).min(left.saturating_add(self.ready.len() + beyond));
+        self.ready.reserve_exact(room.saturating_sub(self.ready.len()));
         let (position, from) = self.next;
         let mut scan = Scan::new(&*file, position, self.size, from..self.end, Depth::Checksums);
         while self.ready.len() < len {

@@ -44,9 +44,11 @@ impl BucketSegment {
     pub(crate) fn new(
         stored: Stored,
         notes: &[u8],
-        epochs: Epochs,
+        epochs: &Epochs,
         buffers: Arc<Buffers>,
     ) -> Result<Self, ReadError> {
+        // A log may have had thousands of leaders, and as many of its segments may be in memory.
+        let epochs = epochs.within(stored.base..stored.end);
         let path = PathBuf::from(stored.name().to_string());
         match Notes::decode(notes) {
             Ok(notes) => Ok(Self { stored, notes, epochs, path, buffers }),

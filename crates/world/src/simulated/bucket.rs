@@ -1,21 +1,23 @@
 //! One bucket for all hosts. It can be slow, refuse, do what was asked and say that it failed, do it only after
-//! it has said so, and list what was there a moment ago.
+//! it has said so, and list what was there a moment ago. And it can hold a process up behind a request, so that
+//! something happens to it at just that step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use tokio::sync::oneshot;
 
 use crate::bucket::{Bucket, BucketError, Condition, Object, Upload, check_part};
 use crate::clock::LocalFuture;
 
 use super::clock::right_ms;
-use super::host::{Process, locked};
+use super::host::{HostId, Process, locked};
 use super::random::{Random, digest};
 
-/// After this time nothing happens any more that was asked for before.
+/// After this time nothing happens any more that was asked for before, and every list shows what has.
 const LATE_MAX: Duration = Duration::from_secs(30);
 
 /// How the bucket misbehaves. Chances are out of 1,000 requests.
@@ -29,7 +31,7 @@ pub struct BucketFaults {
     pub answer_lost: u64,
     /// The answer is [`BucketError::Unavailable`], and it happens within half a minute after that.
     pub late: u64,
-    /// A list does not show the latest change.
+    /// A list does not show the latest change below its prefix, unless that is half a minute old.
     pub stale_list: u64,
 }
 
@@ -40,6 +42,17 @@ impl Default for BucketFaults {
     }
 }
 
+/// A process that the bucket has done something for. It hears of that when this is dropped.
+#[derive(Debug)]
+pub struct Held(#[allow(dead_code, reason = "its end is what counts")] oneshot::Sender<()>);
+
+/// Somebody waits for a request of a host.
+struct Wanted {
+    host: HostId,
+    is_it: fn(&str) -> bool,
+    tell: oneshot::Sender<Held>,
+}
+
 /// The objects, and what the storm does to their readers.
 pub(super) struct Store {
     state: Mutex<StoreState>,
@@ -47,8 +60,10 @@ pub(super) struct Store {
 
 struct StoreState {
     objects: BTreeMap<String, Object>,
-    /// The latest changed key, and whether it was there before.
-    latest: Option<(String, bool)>,
+    /// The time of the request that is being done.
+    now: Duration,
+    /// Keys that were changed lately, the oldest first: when, and whether they were there before.
+    changes: VecDeque<(Duration, String, bool)>,
     tags: u64,
     /// What is written in parts, by number.
     uploads: BTreeMap<u64, Parts>,
@@ -56,6 +71,9 @@ struct StoreState {
     /// What happens late, by when; the second number keeps apart what happens at once.
     late: BTreeMap<(Duration, u64), Late>,
     faults: BucketFaults,
+    /// How often each of them has struck.
+    mishaps: BTreeMap<&'static str, u64>,
+    wanted: Option<Wanted>,
     random: Random,
 }
 
@@ -72,12 +90,15 @@ impl Store {
         Self {
             state: Mutex::new(StoreState {
                 objects: BTreeMap::new(),
-                latest: None,
+                now: Duration::ZERO,
+                changes: VecDeque::new(),
                 tags: 0,
                 uploads: BTreeMap::new(),
                 uploads_begun: 0,
                 late: BTreeMap::new(),
                 faults: BucketFaults::default(),
+                mishaps: BTreeMap::new(),
+                wanted: None,
                 random: Random::new(seed, &["bucket"]),
             }),
         }
@@ -85,6 +106,26 @@ impl Store {
 
     pub(super) fn set_faults(&self, faults: BucketFaults) {
         locked(&self.state).faults = faults;
+    }
+
+    pub(super) fn mishaps(&self) -> BTreeMap<&'static str, u64> {
+        locked(&self.state).mishaps.clone()
+    }
+
+    pub(super) fn hold(&self, host: HostId, is_it: fn(&str) -> bool) -> oneshot::Receiver<Held> {
+        let (tell, told) = oneshot::channel();
+        locked(&self.state).wanted = Some(Wanted { host, is_it, tell });
+        told
+    }
+
+    /// Completes when a host may hear that a request was done.
+    async fn let_go(&self, host: HostId, what: &str) {
+        let is_it = |wanted: &mut Wanted| wanted.host == host && (wanted.is_it)(what);
+        let Some(Wanted { tell, .. }) = locked(&self.state).wanted.take_if(is_it) else { return };
+        let (hold, held) = oneshot::channel();
+        // If nobody waits any more, it is dropped at once.
+        drop(tell.send(Held(hold)));
+        let _ = held.await;
     }
 }
 
@@ -94,12 +135,15 @@ impl StoreState {
         while let Some(next) = self.late.first_entry()
             && next.key().0 <= now
         {
+            self.now = next.key().0;
             next.remove()(self);
         }
+        self.now = now;
+        while self.changes.pop_front_if(|(at, ..)| *at + LATE_MAX <= now).is_some() {}
     }
 
     fn changed(&mut self, key: &str) {
-        self.latest = Some((key.to_owned(), self.objects.contains_key(key)));
+        self.changes.push_back((self.now, key.to_owned(), self.objects.contains_key(key)));
     }
 
     fn write(&mut self, key: String, bytes: Bytes) -> String {
@@ -137,12 +181,17 @@ impl StoreState {
     fn draw(&mut self) -> Fate {
         let Self { faults, random, .. } = self;
         let mut of_1000 = |chance| random.chance(chance, 1000);
-        match [faults.refused, faults.answer_lost, faults.late].map(&mut of_1000) {
-            [true, ..] => Fate::Refused,
-            [_, true, _] => Fate::AnswerLost,
-            [.., true] => Fate::Late(random.duration(&(Duration::ZERO..LATE_MAX))),
-            [false, false, false] => Fate::Done,
-        }
+        let (mishap, fate) =
+            match [faults.refused, faults.answer_lost, faults.late].map(&mut of_1000) {
+                [true, ..] => ("request_refused", Fate::Refused),
+                [_, true, _] => ("answer_lost", Fate::AnswerLost),
+                [.., true] => {
+                    ("late_success", Fate::Late(random.duration(&(Duration::ZERO..LATE_MAX))))
+                }
+                [false, false, false] => return Fate::Done,
+            };
+        *self.mishaps.entry(mishap).or_default() += 1;
+        fate
     }
 }
 
@@ -187,6 +236,9 @@ impl SimulatedBucket {
                 Err(error) => process.record(format_args!("bucket {what}: {error}")),
             }
             wait(&process.core, back).await;
+            if result.is_ok() {
+                store.let_go(process.host, &what).await;
+            }
             result
         })
     }
@@ -259,7 +311,9 @@ impl Bucket for SimulatedBucket {
         self.request(what, move |state| {
             let stale = state.random.chance(state.faults.stale_list, 1000);
             let mut keys: Vec<&String> = state.objects.keys().collect();
-            if let (true, Some((key, was_there))) = (stale, &state.latest) {
+            let latest = state.changes.iter().rfind(|(_, key, _)| key.starts_with(&prefix));
+            if let (true, Some((_, key, was_there))) = (stale, latest) {
+                *state.mishaps.entry("stale_list").or_default() += 1;
                 keys.retain(|listed| *listed != key);
                 if *was_there {
                     keys.push(key);

@@ -31,7 +31,7 @@ mod trace;
 mod volume;
 mod wires;
 
-pub use bucket::BucketFaults;
+pub use bucket::{BucketFaults, Held};
 pub use disk::DiskControl;
 pub use host::HostId;
 

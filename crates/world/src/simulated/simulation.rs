@@ -1,6 +1,7 @@
 //! The universe from the storm's side: start hosts, break them, let time pass.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -16,7 +17,7 @@ use crate::bucket::Bucket;
 use crate::clock::LocalFuture;
 use crate::tasks::spawn_local;
 
-use super::bucket::{BucketFaults, SimulatedBucket, Store};
+use super::bucket::{BucketFaults, Held, SimulatedBucket, Store};
 use super::clock::SimulatedClock;
 use super::dice::SimulatedDice;
 use super::disk::{DiskControl, Drive, SimulatedDisk};
@@ -366,6 +367,22 @@ impl Simulation {
     pub fn set_bucket_faults(&self, faults: BucketFaults) {
         self.note(format_args!("fault: {faults:?}"));
         self.inner.store.set_faults(faults);
+    }
+
+    /// How often it has, by what went wrong: `request_refused`, `answer_lost`, `late_success`, `stale_list`.
+    pub fn bucket_mishaps(&self) -> BTreeMap<&'static str, u64> {
+        self.inner.store.mishaps()
+    }
+
+    /// Waits at most `time` until the bucket has done for a host what `is_it` knows by its line in the trace, such as
+    /// `delete KEY`. One can wait at a time.
+    pub async fn hold_at_bucket(
+        &self,
+        host: HostId,
+        is_it: fn(&str) -> bool,
+        time: Duration,
+    ) -> Option<Held> {
+        self.within(time, self.inner.store.hold(host, is_it)).await?.ok()
     }
 }
 

@@ -11,6 +11,7 @@ mod mirrored;
 mod recovered;
 mod restored;
 
+pub use recovered::has_skipped;
 pub use restored::{Remains, RestoreError, RestoredTopic};
 
 use super::controller::{Controller, Decision};

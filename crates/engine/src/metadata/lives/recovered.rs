@@ -18,6 +18,11 @@ const BROKER_EPOCHS_SKIPPED: i64 = 1 << 32;
 /// Producer ids that are skipped.
 pub(super) const PRODUCER_IDS_SKIPPED: i64 = 1 << 40;
 
+/// Whether a cluster has lost decisions between two leader epochs of a partition: it was recovered, or restored.
+pub fn has_skipped(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
+    later.0.saturating_sub(earlier.0) >= EPOCHS_SKIPPED
+}
+
 impl Controller<'_> {
     /// What changes when this state is all that is left, and the disks of the brokers `gone` are not. `id` is chosen by
     /// chance, for the life that begins ([`Life::id`](super::Life::id)).

@@ -13,6 +13,7 @@ use super::super::store::Store;
 use super::super::{Scenario, Stage};
 use super::{cluster, klamm, klamm_inside};
 
+mod identity;
 mod mistakes;
 mod outage;
 mod reads;
@@ -59,6 +60,14 @@ pub(super) const ALL: &[Scenario] = &[
         is_smoke: false,
         needs_testbed: true,
         run: role::run,
+    },
+    Scenario {
+        number: 74,
+        name: "brokers without keys get some for the token of their ServiceAccount",
+        limit: Duration::from_secs(240),
+        is_smoke: false,
+        needs_testbed: true,
+        run: identity::run,
     },
 ];
 

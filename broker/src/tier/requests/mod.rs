@@ -4,6 +4,8 @@
 //! told why at once, and tries again when it suits. A store may grant one [`Right`] and deny another: what is denied
 //! keeps nobody from the rest.
 
+pub(super) mod rates;
+
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,0 +1,61 @@
+//! How fast a broker may copy to the bucket, and read from there for its consumers (KIP-956): each piece is paid for by
+//! waiting before the next one.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use config::BrokerConfig;
+use engine::Now;
+use engine::replication::throttle::Throttle;
+use world::clock::Clock;
+
+/// What the settings say if there is no limit.
+const UNLIMITED: u64 = i64::MAX.unsigned_abs();
+/// How often one who waits looks whether the rate is another.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Both directions.
+#[derive(Default)]
+pub(in crate::tier) struct Rates {
+    pub(in crate::tier) copy: Rate,
+    pub(in crate::tier) fetch: Rate,
+}
+
+impl Rates {
+    /// Takes over what the settings say now.
+    pub(in crate::tier) fn follow(&self, settings: &BrokerConfig) {
+        self.copy.bytes.store(settings.tier_copy_rate.unsigned_abs(), Ordering::Relaxed);
+        self.fetch.bytes.store(settings.tier_fetch_rate.unsigned_abs(), Ordering::Relaxed);
+    }
+}
+
+/// One direction.
+#[derive(Default)]
+pub(in crate::tier) struct Rate {
+    /// Per second.
+    bytes: AtomicU64,
+    owed: Mutex<Throttle>,
+}
+
+impl Rate {
+    /// Completes when so many bytes may be moved, and counts them.
+    pub(in crate::tier) async fn admit(&self, clock: &dyn Clock, bytes: u64) {
+        while let Err(at) = self.take(clock, bytes) {
+            clock.sleep_until(at.min(clock.tick() + LOOK)).await;
+        }
+    }
+
+    fn take(&self, clock: &dyn Clock, bytes: u64) -> Result<(), Duration> {
+        let rate = self.bytes.load(Ordering::Relaxed);
+        if rate == UNLIMITED {
+            return Ok(());
+        }
+        let now = Now { wall_ms: clock.wall_ms(), tick: clock.tick() };
+        // Whoever panicked in between left a count that is as good as before.
+        let mut owed = self.owed.lock().unwrap_or_else(PoisonError::into_inner);
+        owed.ask(rate, now)?;
+        owed.spend(bytes, rate, now);
+        Ok(())
+    }
+}
