@@ -6,13 +6,14 @@ mod harness;
 
 use std::io::IoSlice;
 
+use bytes::Bytes;
 use engine::log::admit::Origin;
 use engine::log::{LogConfig, Tiering};
 use engine::tier::Entry;
 use engine::{LeaderEpoch, Now, Offset};
 use harness::bucket::{Bucket, read_all, with_chunks};
 use harness::{House, NOW_MS, now, small};
-use storage::{Behind, Inspection, ReadError, TimestampFound};
+use storage::{Behind, Inspection, ReadError, ReadRequest, TimestampFound};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use world::OpenMode;
 
@@ -110,6 +111,28 @@ fn what_a_lost_manifest_has_said_of_a_segment_is_found_in_its_object() {
             assert_eq!(inspect(&rotten, 700), None, "byte {at}");
         }
     }
+}
+
+#[test]
+fn a_length_that_has_rotted_does_not_have_the_rest_of_the_object_loaded() {
+    // Large enough for the index of an object to have several entries.
+    let config = LogConfig { segment_bytes: 400_000, ..tiered() };
+    let (mut house, mut bucket) = (House::new(config), Bucket::default());
+    for _ in 0..50 {
+        house.append(&House::batch(&[&"x".repeat(10_000)], NOW_MS));
+    }
+    house.flush();
+    bucket.copy_all(&mut house, 1 << 20);
+    let (segment, log) = bucket.segment(&house, 0);
+    let mut rotten = log.to_vec();
+    // The first batch seems to end where the segment does.
+    rotten[8..12].copy_from_slice(&u32::try_from(log.len() - 12).unwrap().to_be_bytes());
+    let read = |at: u64, needed: usize| {
+        assert!(needed < log.len() / 2, "{needed} of {} bytes are asked for", log.len());
+        Ok(Bytes::copy_from_slice(&rotten[usize::try_from(at).unwrap()..][..100]))
+    };
+    let request = ReadRequest { from: 0, limit: Offset::MAX, max_bytes: 300, at_least_one: true };
+    assert!(matches!(segment.fetch(&request, &read), Err(ReadError::Corrupt { position: 0, .. })));
 }
 
 #[test]

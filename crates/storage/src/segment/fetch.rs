@@ -38,7 +38,8 @@ pub(crate) type ReadAt<'a> = dyn Fn(&mut [u8], u64) -> io::Result<usize> + 'a;
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
     File(&'a ReadAt<'a>),
-    Bucket(&'a ReadBucket<'a>),
+    /// An object, with its index.
+    Bucket(&'a ReadBucket<'a>, &'a [OffsetEntry]),
 }
 
 /// A segment's file, and how to read it.
@@ -234,7 +235,7 @@ impl Source<'_> {
         let needed = needed.min(left);
         let bytes = match self.origin {
             Origin::File(read_at) => self.gather(at, needed.max(wished.min(left)), read_at),
-            Origin::Bucket(read) => {
+            Origin::Bucket(read, _) => {
                 let here = if needed > 0 { read(at, needed) } else { Ok(Bytes::new()) };
                 let here = here.map_err(|error| self.failed(error))?;
                 if here.len() >= needed {
@@ -276,7 +277,7 @@ impl Source<'_> {
         let is_last = expected.last.is_none_or(|last| header.last_offset() == last);
         let is_next = !(self.is_dense && expected.is_exact) || found == expected.from;
         let is_within = found >= expected.from && header.next_offset() <= self.end_offset;
-        if !(is_last && is_next && is_within) || at + size as u64 > self.end {
+        if !(is_last && is_next && is_within) || at + size as u64 > self.end_of_batch(at) {
             let from = expected.from;
             let problem = format!("offset {found} (expected {from} or later), {size} bytes");
             return Err(self.corrupt(at, problem));
@@ -287,6 +288,14 @@ impl Source<'_> {
             return Err(self.corrupt(at, problem));
         }
         Ok(header)
+    }
+
+    /// Where the batch at `at` ends at the latest. A length is verified only when all of the batch is here: for one that
+    /// has rotted, the rest of an object would be loaded, and room be made for it in memory.
+    fn end_of_batch(&self, at: u64) -> u64 {
+        let Origin::Bucket(_, index) = self.origin else { return self.end };
+        let next = index.get(index.partition_point(|entry| u64::from(entry.position) <= at));
+        next.map_or(self.end, |entry| self.end.min(entry.position.into()))
     }
 
     /// The batch behind this one has later offsets: else one of both is not what was written.

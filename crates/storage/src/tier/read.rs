@@ -174,7 +174,7 @@ impl BucketSegment {
 
     fn source<'a>(&'a self, read: &'a ReadBucket<'a>) -> Source<'a> {
         Source {
-            origin: Origin::Bucket(read),
+            origin: Origin::Bucket(read, &self.notes.offsets),
             path: &self.path,
             end: self.stored.log_bytes,
             base: self.stored.base,
