@@ -28,27 +28,29 @@ impl Partition {
     /// Whether a new leader may lack some of what is in the bucket; `before` are the settings until now.
     pub(super) fn may_lack(&self, before: Option<&Settings>) -> bool {
         let Settings { me, place, tier, .. } = &self.settings;
-        let Some(tier) = tier else { return false };
+        let Some(tier) = tier else { return self.doubts_tier() };
         // Who was neither in sync nor eligible leads because nobody else was left.
         let had_standing = |it: &Settings| it.place.isr.contains(me) || it.place.elr.contains(me);
         let is_last = before.is_some_and(|before| !had_standing(before));
         let may_differ = place.isr == [*me] && (is_last || !self.is_as_copied(tier));
-        may_differ || self.log.state().end() < tier.end || self.doubtful_tier().is_some()
+        may_differ || self.log.state().end() < tier.end || self.doubts_tier()
     }
 
-    /// The pointer, if this broker is to lead, and those who were lost with the quorum's majority may have changed it.
-    pub(crate) fn doubtful_tier(&self) -> Option<Tier> {
-        let Settings { me, place, tier, is_copy, .. } = &self.settings;
+    /// Whether this broker is to lead, and those who were lost with the quorum's majority may have changed the pointer, or
+    /// made the first one.
+    pub(crate) fn doubts_tier(&self) -> bool {
+        let Settings { me, place, tier, is_copy, log, .. } = &self.settings;
         let is_its_turn = place.leader == Some(*me) && !is_copy;
         let is_searched = self.lack.searched_in == Some(place.leader_epoch);
-        tier.filter(|tier| {
-            is_its_turn && !is_searched && has_skipped(tier.epoch, place.leader_epoch)
-        })
+        // Without a pointer it is the log that tells whether anybody has led since.
+        let led = || self.log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+        let known = tier.map(|tier| tier.epoch).or_else(|| log.tiering.is_some().then(led));
+        is_its_turn && !is_searched && known.is_some_and(|it| has_skipped(it, place.leader_epoch))
     }
 
     /// Under this epoch, the bucket had no manifest that is whole and tells as much as that pointer: waiting brings none.
     pub(crate) fn found_no_tier(&mut self, epoch: LeaderEpoch) {
-        if self.doubtful_tier().is_some() && self.settings.place.leader_epoch == epoch {
+        if self.doubts_tier() && self.settings.place.leader_epoch == epoch {
             self.lack.searched_in = Some(epoch);
             self.lack.is_due = self.may_lack(None);
         }
@@ -89,7 +91,7 @@ impl Partition {
     pub(crate) fn plan_behind(&mut self, tier: &Tier, manifest: &Manifest, producers: Producers) {
         // One that an earlier leader has asked for may be under way: the checkpoints allow for no other.
         let is_cut = self.cut_due.is_some() || self.unsettled;
-        let is_sure = self.settings.tier.as_ref() == Some(tier) && self.doubtful_tier().is_none();
+        let is_sure = self.settings.tier.as_ref() == Some(tier) && !self.doubts_tier();
         if is_cut || !self.lacks_tier() || !is_sure {
             return;
         }

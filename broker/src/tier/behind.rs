@@ -10,7 +10,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::LeaderEpoch;
 use engine::log::Producers;
+use engine::metadata::has_skipped;
 use engine::tier::{Manifest, Tier};
 use world::tasks::spawn_local;
 
@@ -49,7 +51,7 @@ pub(crate) fn begin_behind(shard: &Rc<Shard>, partition: &PartitionRef) {
 
 /// Does what can be done about it now.
 async fn step(shard: &Rc<Shard>, partition: &PartitionRef) -> Result<(), Undone> {
-    if partition.borrow().doubtful_tier().is_some() {
+    if partition.borrow().doubts_tier() {
         renew(shard, partition).await?;
     }
     if partition.borrow().lacks_tier() {
@@ -69,18 +71,20 @@ async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
     let (shared, tiers) = (&shard.shared, &shard.shared.tiers);
     let mut facts = Facts::of(&partition.borrow());
     let (id, epoch, known) = (facts.id, facts.epoch, facts.tier);
+    let written = facts.epochs.epoch_of(partition.borrow().log.state().end() - 1);
     if !tiers.is_on() {
         partition.borrow_mut().found_no_tier(epoch);
         return Ok(());
     }
     // Who is left of the former life copies no more from here on.
     tiers.claim(shared).await?;
-    let tells_all = |newest: &Tier| known.is_none_or(|known| newest.end >= known.end);
-    let manifest = match tiers.newest(id, known).await?.filter(tells_all) {
+    let counts = |newest: &Tier| known.is_none_or(|known| succeeds(newest, &known, written));
+    let manifest = match tiers.newest(id, known).await?.filter(counts) {
         Some(newest) => {
             facts.start = facts.start.max(newest.start);
             // A manifest whose segments have all expired does not tell where they ended.
-            facts.tier = known.map(|known| Tier { end: newest.end, ..known });
+            let old = known.unwrap_or(Tier { generation: 0, ..newest });
+            facts.tier = Some(Tier { end: newest.end, ..old });
             tiers.found(id, &newest.name()).await?
         }
         None => None,
@@ -92,6 +96,13 @@ async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
         None => partition.borrow_mut().found_no_tier(epoch),
     }
     Ok(())
+}
+
+/// Whether a manifest that was found may take the place of the `known` one, for a log whose last record was `written` in
+/// that epoch. Not one from before the recovery if records were taken since, for want of a bucket: they have its offsets.
+fn succeeds(found: &Tier, known: &Tier, written: Option<LeaderEpoch>) -> bool {
+    let is_since = |epoch| has_skipped(known.epoch, epoch);
+    found.end >= known.end && (is_since(found.epoch) || !written.is_some_and(is_since))
 }
 
 impl Tiers {

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::metadata::{Image, Remains, RestoredTopic};
-use engine::tier::Tier;
-use engine::{BrokerId, TopicId};
+use engine::tier::{Entry, Manifest, Tier};
+use engine::{BrokerId, Offset, TopicId};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use world::Bucket;
 use world::bucket::BucketError;
@@ -218,7 +218,9 @@ impl Tiers {
             // What the state knew of was there, and who replaces it writes first.
             let from = known.map_or(start, |known| known.end).max(start);
             let from = if from <= end { from } else { start };
-            if self.has_all(id, &manifest, &(from..end)).await? {
+            if self.has_all(id, &manifest, &(from..end)).await?
+                && self.has_rewritten(id, &manifest, known, from).await?
+            {
                 return Ok(Some(Tier {
                     start,
                     end,
@@ -232,5 +234,27 @@ impl Tiers {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the segments before an offset are there that compaction has written after the `known` manifest. One that
+    /// never came to count outlives them: it is younger, and objects are removed by their age.
+    async fn has_rewritten(
+        self: &Arc<Self>,
+        id: PartitionId,
+        manifest: &Arc<Manifest>,
+        known: Option<Tier>,
+        before: Offset,
+    ) -> Result<bool, Unread> {
+        let Some(known) = known else { return Ok(true) };
+        for entry in manifest.newest_first() {
+            if let Entry::Segment(it) = entry
+                && it.base < before
+                && (it.epoch, it.id) > (known.epoch, known.manifest)
+                && !self.has_all(id, manifest, &(it.base..it.end)).await?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

@@ -2,6 +2,7 @@
 //! that, and none of its offsets is given away again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use client::admin::OffsetAt;
@@ -9,8 +10,9 @@ use client::{Admin, Producer, ProducerOptions, ProducerRecord};
 use engine::tier::ObjectKind;
 
 use super::bucket::{
-    SETTINGS, SWEPT, TOPIC, alter, bound, bucket, create, create_at, elect_unclean, has_all, keys,
-    leader, nothing_leaked, objects, only_active_left, partition, produce, segments, value,
+    BUCKET, SETTINGS, SWEPT, TOPIC, alter, bound, bucket, create, create_at, elect_unclean,
+    has_all, keys, leader, nothing_leaked, objects, only_active_left, partition, produce, segments,
+    value,
 };
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::recover::recover;
@@ -55,18 +57,24 @@ fn what_a_recovered_quorum_has_forgotten_is_found_in_the_bucket() {
     }
 }
 
-/// The manifest that the quorum knows is still there, or was removed long ago; and the log may start behind all of it.
+/// The manifest that the quorum knows is still there, or was removed long ago, or it knows none; and the log may start
+/// behind all of it.
 #[test]
 fn who_was_away_goes_on_behind_what_the_others_had_copied() {
-    for (away, start) in [(Duration::from_secs(20), 0), (SWEPT, 0), (SWEPT, 300), (SWEPT, 400)] {
+    let briefly = (200, Duration::from_secs(20), 0);
+    let for_long = [(200, 0), (200, 300), (200, 400), (0, 0), (0, 400)];
+    let for_long = for_long.map(|(known, start)| (known, SWEPT, start));
+    for (known, away, start) in for_long.into_iter().chain([briefly]) {
         run_with(368, &SETTINGS, async |cluster| {
             cluster.settle().await;
             let soon = [("klamm.remote.copy.max.lag.ms", "5000"), ("min.insync.replicas", "1")];
             create(cluster, 3, &soon).await;
-            produce(cluster, 0..200).await;
-            only_active_left(cluster, &NODES).await;
+            if known > 0 {
+                produce(cluster, 0..known).await;
+                only_active_left(cluster, &NODES).await;
+            }
             lose_touch(cluster).await;
-            produce(cluster, 200..400).await;
+            produce(cluster, known..400).await;
             let admin = Admin::new(cluster.clients());
             cluster.simulation.sleep(Duration::from_secs(15)).await;
             assert_eq!(bound(&admin, OffsetAt::LatestTiered).await, 399, "all of it is copied");
@@ -104,10 +112,73 @@ fn nobody_waits_for_a_bucket_that_the_cluster_has_no_more() {
         produce(cluster, 0..200).await;
         lose_touch(cluster).await;
         assert!(!objects(cluster, ObjectKind::Manifest).await.is_empty());
-        cluster.unset("klamm.tier.bucket");
+        cluster.unset(BUCKET.0);
         go_on_with_one(cluster).await;
         has_all(cluster, 0, 200).await;
     });
+}
+
+#[test]
+fn what_was_written_without_the_bucket_stays_when_that_is_back() {
+    run_with(375, &SETTINGS, async |cluster| {
+        cluster.settle().await;
+        let soon = [("klamm.remote.copy.max.lag.ms", "5000"), ("min.insync.replicas", "1")];
+        create(cluster, 3, &soon).await;
+        produce(cluster, 0..200).await;
+        cluster.simulation.sleep(Duration::from_secs(15)).await;
+        lose_touch(cluster).await;
+        // Those who are lost have other records at the offsets that follow.
+        produce(cluster, 1000..1200).await;
+        cluster.simulation.sleep(Duration::from_secs(15)).await;
+        let admin = Admin::new(cluster.clients());
+        assert_eq!(bound(&admin, OffsetAt::LatestTiered).await, 399, "all of it is copied");
+
+        cluster.unset(BUCKET.0);
+        go_on_with_one(cluster).await;
+        elect_unclean_if_need_be(cluster, &Admin::new(cluster.clients())).await;
+        produce(cluster, 200..700).await;
+        cluster.kill(1);
+        cluster.set(BUCKET.0, BUCKET.1);
+        cluster.start(1);
+        cluster.simulation.sleep(2 * SWEPT).await;
+        has_all(cluster, 0, 700).await;
+        assert!(segments(cluster, 1)[0] > 400, "copies go on");
+        nothing_leaked(cluster).await;
+    });
+}
+
+/// So it is with one that never came to count, for a while: its segment is older, and is collected first.
+#[test]
+fn a_manifest_whose_rewritten_segment_is_gone_is_passed_over() {
+    run_with(376, &SETTINGS, async |cluster| {
+        cluster.start(HOLDER);
+        let through = cluster.settle().await;
+        let admin = create_at(cluster, through, HOLDER).await;
+        produce_keys(cluster, 0..200).await;
+        only_active_left(cluster, &[HOLDER]).await;
+        lose_touch(cluster).await;
+        let before = keys(cluster).await;
+        alter(&admin, &[("cleanup.policy", "compact")]).await;
+        cluster.simulation.sleep(Duration::from_secs(20)).await;
+        let mut rewritten = keys(cluster).await;
+        rewritten.retain(|key| key.ends_with(".segment") && !before.contains(key));
+        cluster.kill(HOLDER);
+        bucket(cluster).delete(rewritten.first().expect("there is one")).await.expect("it goes");
+        go_on_with_one(cluster).await;
+        cluster.start(HOLDER);
+        cluster.simulation.sleep(2 * SWEPT).await;
+        has_all(cluster, 0, 200).await;
+    });
+}
+
+/// As [`produce`], each record with a key of its own.
+async fn produce_keys(cluster: &Cluster, numbers: Range<usize>) {
+    let producer = Producer::new(cluster.clients(), ProducerOptions::default());
+    for number in numbers {
+        let (key, value) = (Some(number.to_string().into()), Some(value(number)));
+        let record = ProducerRecord { topic: TOPIC.to_owned(), key, value, ..Default::default() };
+        producer.send(record).await.expect("it is taken").wait().await.expect("it is written");
+    }
 }
 
 /// Else nothing would name those that are left, and they would be removed.
@@ -119,17 +190,7 @@ fn a_compacted_log_does_not_pass_over_segments_that_nothing_names() {
         let admin = create_at(cluster, through, HOLDER).await;
         alter(&admin, &[("cleanup.policy", "compact")]).await;
         lose_touch(cluster).await;
-        let produce = async |numbers: std::ops::Range<usize>| {
-            let producer = Producer::new(cluster.clients(), ProducerOptions::default());
-            for number in numbers {
-                let (key, value) = (Some(number.to_string().into()), Some(value(number)));
-                let topic = TOPIC.to_owned();
-                let sent =
-                    producer.send(ProducerRecord { topic, key, value, ..Default::default() });
-                sent.await.expect("it is taken").wait().await.expect("it is written");
-            }
-        };
-        produce(0..200).await;
+        produce_keys(cluster, 0..200).await;
         only_active_left(cluster, &[HOLDER]).await;
         cluster.simulation.sleep(SWEPT).await;
         for key in keys(cluster).await.iter().filter(|key| key.ends_with(".manifest")) {
@@ -137,7 +198,7 @@ fn a_compacted_log_does_not_pass_over_segments_that_nothing_names() {
         }
         let before = objects(cluster, ObjectKind::Segment).await;
         go_on_with_one(cluster).await;
-        produce(200..400).await;
+        produce_keys(cluster, 200..400).await;
         cluster.simulation.sleep(SWEPT).await;
         assert_eq!(objects(cluster, ObjectKind::Segment).await, before);
     });
