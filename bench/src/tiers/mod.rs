@@ -114,7 +114,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     load::fetch(&whole(&bucket, records))?;
     println!("every byte of it is right");
     slowest = slowest.min(read_by_clients(&cluster, args.pairs, topics)?);
-    follow_tail(&cluster, &bucket, records)?;
+    follow_tail(&cluster, args.pairs, &bucket, records)?;
     // All of it is due at once.
     alter(&cluster, DISK, &TIERED)?;
     until_tiered(folder.path(), DISK, args)?;
@@ -248,33 +248,35 @@ fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2])
     Ok(slowest)
 }
 
-/// Tells how long new records take to their reader while all is quiet, and while another one catches up.
-fn follow_tail(cluster: &Cluster, bucket: &Target, records: u64) -> Result<()> {
-    let target = Target::of(cluster, TAIL, bucket.partitions)?;
+/// Tells how long new records take to their reader while all is quiet, and while another one catches up, in turns.
+fn follow_tail(cluster: &Cluster, pairs: usize, bucket: &Target, records: u64) -> Result<()> {
+    let tail = Target::of(cluster, TAIL, bucket.partitions)?;
+    let catch_up = FetchArgs { verify: false, ..whole(bucket, records) };
     let p99 = |is_quiet: bool| {
-        create(&target, &[])?;
-        let (target, rate, record_bytes) = (target.clone(), 1000, RECORD_BYTES);
-        let args =
-            latency::Args { target, rate, seconds: 5, warm_up: 2, record_bytes, batch_records: 1 };
+        create(&tail, &[])?;
+        // Programs, too, have to come back from disk then: that is over when the warm-up is.
         empty_page_cache()?;
-        let p99 = std::thread::scope(|scope| {
-            let reader = (!is_quiet).then(|| scope.spawn(|| cold(bucket, records)));
-            let measured = latency::run(&args)?;
-            if let Some(reader) = reader {
-                if reader.is_finished() {
-                    println!("all was read before that was over; hint: more --bytes");
-                }
-                reader.join().expect("it does not panic")?;
+        let (target, rate, record_bytes) = (tail.clone(), 1000, RECORD_BYTES);
+        let args =
+            latency::Args { target, rate, seconds: 10, warm_up: 5, record_bytes, batch_records: 1 };
+        let measured = std::thread::scope(|scope| {
+            let following = scope.spawn(|| latency::run(&args));
+            while !is_quiet && !following.is_finished() {
+                load::fetch(&catch_up)?;
             }
-            anyhow::Ok(measured.p99_ms)
+            following.join().expect("it does not panic")
         });
-        load::delete_topic(&args.target)?;
-        p99
+        load::delete_topic(&tail)?;
+        anyhow::Ok(measured?.p99_ms)
     };
-    let (quiet, beside) = (p99(true)?, p99(false)?);
-    println!(
-        "p99 of new records: {quiet:.1} ms, and {beside:.1} ms while the bucket is read at full speed"
-    );
+    let mut all = Vec::new();
+    for _ in 0..pairs {
+        let (quiet, beside) = (p99(true)?, p99(false)?);
+        println!("p99 of new records: {quiet:.1} ms, and {beside:.1} ms while the bucket is read");
+        all.push((quiet, beside));
+    }
+    let (quiet, beside) = (median(all.iter().map(|it| it.0)), median(all.iter().map(|it| it.1)));
+    println!("p99 of new records: {quiet:.1} ms and {beside:.1} ms (medians of {pairs})");
     Ok(())
 }
 
