@@ -63,7 +63,7 @@ fn what_stays_on_disks_is_declared_and_tiering_can_be_ended() {
     assert_eq!(of_tiers(), ["true", "21600000", "5368709120"]);
     place.apply(&topic("orders", "partitions: 1, tiering: {enabled: false}"));
     settle(&place, now);
-    assert_eq!(of_tiers(), ["false", "", ""]);
+    assert_eq!(of_tiers(), ["false", "21600000", "5368709120"], "what is listed nowhere stays");
 }
 
 #[test]
