@@ -227,6 +227,14 @@ impl Manifest {
 
     /// Whether a log with these epochs has the same records as the bucket, from `start` on and below `end`.
     pub fn agrees_with(&self, epochs: &Epochs, start: Offset, end: Offset) -> bool {
+        // Who has copied a compacted log takes an epoch to begin with the first of its records that was left. But one that
+        // has followed the same leader up to the end has all before it as that had (KIP-101).
+        let last = self.epochs.epoch_of(end - 1).filter(|_| self.end().is_some_and(|it| end <= it));
+        let begins_later =
+            |epoch| epochs.starts().iter().any(|it| it.epoch == epoch && it.start >= end);
+        if last.is_some_and(|last| epochs.epoch_of(end - 1) == Some(last) || begins_later(last)) {
+            return true;
+        }
         let known = self.epochs.starts().first().map_or(end, |first| first.start);
         let from = epochs.starts().first().map_or(end, |first| first.start).max(known).max(start);
         let starts = self.epochs.starts().iter().chain(epochs.starts()).map(|one| one.start);

@@ -208,6 +208,19 @@ fn a_log_agrees_if_the_same_leaders_wrote_the_same_offsets() {
     check(&[(1, 10), (3, 45)], 50, true);
     check(&[(1, 10), (3, 50), (4, 70)], 0, false);
     check(&[], 0, true);
+
+    // Seed 6513 of the storm: a follower had copied a compacted log, without the first records of an epoch.
+    let (epoch, id) = (LeaderEpoch(5), ObjectId(1));
+    let segment =
+        Stored { base: 10, end: 80, epoch, id, newest_ms: 0, log_bytes: 1, notes_bytes: 1, crc: 0 };
+    let mut manifest = Manifest::default();
+    manifest.push(segment, &epochs(&[(1, 10), (2, 30), (3, 50)]));
+    let agrees = |starts: &[(i32, Offset)]| manifest.agrees_with(&epochs(starts), 0, 80);
+    assert!(agrees(&[(1, 10), (2, 35), (3, 50)]));
+    assert!(agrees(&[(1, 10), (3, 60), (4, 80)]));
+    assert!(agrees(&[(1, 10), (2, 30), (3, 90)]));
+    assert!(!agrees(&[(1, 10), (2, 30), (4, 90)]));
+    assert!(!agrees(&[(1, 10), (2, 30), (3, 50), (4, 70)]));
 }
 
 fn tier(crc: u32) -> Tier {
