@@ -89,6 +89,44 @@ fn epochs_begin_where_they_did_though_their_first_records_are_gone() {
     assert_eq!(readable(&mut house), left);
 }
 
+/// A copy knows them from its batches alone. If it took one to begin later, or missed one, it would seem to differ from
+/// the logs of others, and from the bucket (seed 6513 of the storm).
+#[test]
+fn a_copy_of_a_compacted_log_has_all_its_epochs() {
+    let mut leader = House::new(compacted());
+    for (epoch, count) in (0..).zip([30, 1, 2, 30, 1, 30]) {
+        leader.epoch = epoch;
+        (0..count).for_each(|_| append(&mut leader, "X", Codec::None));
+    }
+    compact(&mut leader, now(), usize::MAX);
+    assert!(left(&mut leader)[0].0 > 64, "only the last epoch has records");
+    let mut copy = House::new(compacted());
+    copy.follow(&mut leader);
+    assert_eq!(copy.log.epochs(), leader.log.epochs());
+}
+
+/// Where a log is dense, the next batch takes the place of such an epoch.
+#[test]
+fn an_epoch_without_records_is_forgotten_before_a_gap_as_well() {
+    for is_killed in [false, true] {
+        let (mut leader, mut copy) = (House::new(compacted()), House::new(compacted()));
+        append(&mut leader, "X", Codec::None);
+        copy.follow(&mut leader);
+        copy.log.assign_epoch(LeaderEpoch(1), 1);
+        copy.flush();
+        (0..3).for_each(|_| append(&mut leader, "X", Codec::None));
+        leader.epoch = 2;
+        (0..60).for_each(|_| append(&mut leader, "X", Codec::None));
+        compact(&mut leader, now(), usize::MAX);
+        leader.log.trim_tail(0);
+        copy.follow(&mut leader);
+        if is_killed {
+            (copy, _) = copy.kill().unwrap();
+        }
+        assert_eq!(copy.log.epochs(), leader.log.epochs(), "killed: {is_killed}");
+    }
+}
+
 #[test]
 fn a_pass_that_is_cut_off_after_any_step_loses_nothing() {
     for steps in 0..6 {

@@ -51,7 +51,8 @@ fn a_topic_that_nobody_writes_to_is_compacted_in_time() {
             batch.push(&NewRecord::new("often", "x", 1));
             assert_eq!(peer.append("prices", 0, &batch).await.error_code, 0);
         }
-        assert_eq!(until_compacted(peer, 9, 2).await, [8]);
+        // Of its leader's first batch the header stays.
+        assert_eq!(until_compacted(peer, 9, 3).await, [0, 8]);
     });
 }
 

@@ -15,6 +15,7 @@
 //! | a record of an aborted transaction | no longer |
 //! | the end of a transaction | while something of that is there, and then as long as a tombstone |
 //! | the last batch of each producer, and of what is written | at least its header: sequences go on from there, and readers reach the end |
+//! | the first batch of each leader epoch | at least its header: who copies the log learns from it where the epoch begins |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ use sha2::{Digest, Sha256};
 use wire::record::{Header, Record};
 
 use super::config::LogConfig;
+use super::epochs::Epochs;
 use super::retain::SegmentFacts;
 use crate::ids::Offset;
 
@@ -214,6 +216,8 @@ pub struct Cleaning {
     aborted: Aborts,
     /// The last batch of each producer that is known.
     newest: BTreeMap<i64, Offset>,
+    /// Those of the log.
+    epochs: Epochs,
     /// Producers of whose transaction something was kept.
     kept: BTreeSet<i64>,
     now_ms: i64,
@@ -230,12 +234,13 @@ impl Cleaning {
         keys: Keys,
         aborted: Aborts,
         newest: BTreeMap<i64, Offset>,
+        epochs: Epochs,
         config: &LogConfig,
         now_ms: i64,
     ) -> Self {
         let tombstones_ms = config.tombstone_retention_ms;
         let (kept, covers_from, unmet_from) = (BTreeSet::new(), Offset::MAX, Offset::MAX);
-        Self { keys, aborted, newest, kept, now_ms, tombstones_ms, covers_from, unmet_from }
+        Self { keys, aborted, newest, epochs, kept, now_ms, tombstones_ms, covers_from, unmet_from }
     }
 
     /// There may be older records, here or elsewhere, that only what lies at this offset or behind it covers: tombstones and
@@ -297,9 +302,11 @@ impl Cleaning {
         self.now_ms >= horizon_ms && offset < self.covers_from
     }
 
-    /// Whether a batch without records is to stay all the same: it is its producer's last.
+    /// Whether a batch without records is to stay all the same: it is its producer's last, or its leader's first.
     pub fn needs_header(&self, header: &Header) -> bool {
         self.newest.get(&header.producer_id) == Some(&header.last_offset())
+            || self.epochs.epoch_of(header.base_offset - 1)
+                != self.epochs.epoch_of(header.last_offset())
     }
 
     /// The batch was kept, or its header.

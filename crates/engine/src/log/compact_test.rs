@@ -108,7 +108,8 @@ fn a_record_stays_until_there_is_a_newer_one_for_its_key() {
     let mut keys = Keys::new(10, 1 << 10);
     keys.put(b"a", 10);
     keys.put(b"b", 2);
-    let cleaning = Cleaning::new(keys, Aborts::default(), BTreeMap::new(), &config(), 0);
+    let cleaning =
+        Cleaning::new(keys, Aborts::default(), BTreeMap::new(), Epochs::default(), &config(), 0);
     assert_eq!(left(&cleaning, &batch(0, "ABBc"), "ABBc"), "Bc", "0 a, 1 b, 2 b, 3 c");
     assert_eq!(left(&cleaning, &batch(10, "A"), "A"), "A");
 }
@@ -118,7 +119,14 @@ fn aborted_records_go_and_their_end_follows_later() {
     let keys = Keys::new(10, 1 << 10);
     let aborted = [10, 12].map(|first| Aborted { producer_id: 7, first, last: 20 });
     let newest = BTreeMap::from([(7, 12)]);
-    let mut cleaning = Cleaning::new(keys, aborted.into_iter().collect(), newest, &config(), 500);
+    let mut cleaning = Cleaning::new(
+        keys,
+        aborted.into_iter().collect(),
+        newest,
+        Epochs::default(),
+        &config(),
+        500,
+    );
     let mut of = |producer: i64, offset: Offset, text: &str| {
         let mut builder = batch(offset, text).producer(producer, 0, 0);
         builder.transactional = true;
@@ -135,7 +143,8 @@ fn aborted_records_go_and_their_end_follows_later() {
 #[test]
 fn the_end_of_a_transaction_stays_while_something_of_it_is_there() {
     let keys = Keys::new(10, 1 << 10);
-    let mut cleaning = Cleaning::new(keys, Aborts::default(), BTreeMap::new(), &config(), 500);
+    let mut cleaning =
+        Cleaning::new(keys, Aborts::default(), BTreeMap::new(), Epochs::default(), &config(), 500);
     let marker =
         wire::record::EndMarker { kind: wire::record::ControlType::Commit, coordinator_epoch: 0 };
     let end = Header::parse(&BatchBuilder::end_marker(7, 0, marker, 5)).expect("it was just built");

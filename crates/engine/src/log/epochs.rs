@@ -89,6 +89,14 @@ impl Epochs {
         (!is_known && self.assign(epoch, start)) || had_others
     }
 
+    /// A compacted log has no batch in this `gap`, and one of the epoch `next` behind it. Others that begin within go: their
+    /// leaders wrote nothing, or the first batch would be there. Says whether there were any.
+    pub fn skip(&mut self, gap: Range<Offset>, next: LeaderEpoch) -> bool {
+        let before = self.starts.len();
+        self.starts.retain(|it| it.epoch == next || !gap.contains(&it.start));
+        self.starts.len() != before
+    }
+
     /// Forgets epochs that begin at `end` or later; says whether there were any.
     pub fn truncate_end(&mut self, end: Offset) -> bool {
         let before = self.starts.len();

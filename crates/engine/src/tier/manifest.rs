@@ -227,8 +227,8 @@ impl Manifest {
 
     /// Whether a log with these epochs has the same records as the bucket, from `start` on and below `end`.
     pub fn agrees_with(&self, epochs: &Epochs, start: Offset, end: Offset) -> bool {
-        // Who has copied a compacted log takes an epoch to begin with the first of its records that was left. But one that
-        // has followed the same leader up to the end has all before it as that had (KIP-101).
+        // An epoch seems to begin later in the copy of a log that starts in a gap, or that an older broker has compacted. But
+        // one that has followed the same leader up to the end has all before it as that had (KIP-101).
         let last = self.epochs.epoch_of(end - 1).filter(|_| self.end().is_some_and(|it| end <= it));
         let begins_later =
             |epoch| epochs.starts().iter().any(|it| it.epoch == epoch && it.start >= end);

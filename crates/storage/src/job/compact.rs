@@ -12,10 +12,11 @@
 //! whose tombstone is gone.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
 use std::path::PathBuf;
+use std::{io, mem};
 
 use engine::Offset;
+use engine::log::Epochs;
 use engine::log::compact::{Aborted, Aborts, Cleaning, Compaction, Keys};
 use world::OpenMode;
 
@@ -63,6 +64,7 @@ pub struct CompactJob {
     pub(crate) aborted: Vec<(PathBuf, EntriesView<AbortedEntry>)>,
     /// The last offset of each producer.
     pub(crate) producers: BTreeMap<i64, Offset>,
+    pub(crate) epochs: Epochs,
     /// Once the keys were read: what stays, and up to where that is known.
     pub(crate) begun: Option<(Cleaning, Offset)>,
     /// From here on tombstones stay.
@@ -128,9 +130,9 @@ impl CompactJob {
         while self.segments.back().is_some_and(|last| last.base >= to) {
             self.segments.pop_back();
         }
-        let producers = std::mem::take(&mut self.producers);
+        let (producers, epochs) = (mem::take(&mut self.producers), mem::take(&mut self.epochs));
         let Rewrite { config, now_ms, .. } = &self.rewrite;
-        let cleaning = Cleaning::new(keys, aborted, producers, config, *now_ms);
+        let cleaning = Cleaning::new(keys, aborted, producers, epochs, config, *now_ms);
         // The last segment may reach further: what a tombstone there covers has yet to be found out.
         let cleaning = cleaning.covering_from(self.covers_from.min(to));
         // However long a leader has told of one, until now readers have found here what it covers.

@@ -309,12 +309,16 @@ impl PartitionLog {
             active.created_ms = now.wall_ms;
         }
         for queued in run {
+            let gap = active.end..queued.header.base_offset;
             active.take(&queued.header, interval);
             if let Some(ended) = queued.ended.filter(|ended| ended.is_abort) {
                 active.aborted.push(ended.into());
             }
             let epoch = LeaderEpoch(queued.header.leader_epoch);
             if epoch.0 >= 0 {
+                if !gap.is_empty() {
+                    self.unsynced.epochs |= self.epochs.skip(gap, epoch);
+                }
                 let from = queued.header.base_offset.max(base);
                 self.unsynced.epochs |= self.epochs.assign(epoch, from);
             }

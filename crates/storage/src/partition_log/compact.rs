@@ -49,6 +49,7 @@ impl PartitionLog {
             // A transaction may end behind what is compacted.
             aborted: self.aborted_indexes(0),
             producers: self.producers.iter().filter_map(newest).collect(),
+            epochs: self.epochs.clone(),
             begun: None,
             covers_from,
             plan,

@@ -233,7 +233,11 @@ impl<'a> Walk<'a> {
             recovered.rebuilt.append(&mut found.rebuilt);
             recovered.verified_bytes += found.verified_bytes;
             let end = found.segment.end;
+            // Beyond the recovery point the walk meets every batch, and the file may be older than they are.
+            let mut met = self.safe.max(*base);
             for (epoch, run) in &found.epochs {
+                self.epochs_changed |= self.epochs.skip(met..run.start, *epoch);
+                met = met.max(run.end);
                 // An epoch begins where the file says, not where the walk has met it first. A batch below the recovery point
                 // that says to be older than the file tells has rotted: the file is written before that point moves.
                 let has_rotted = told.epoch_of(run.start).is_some_and(|told| *epoch < told);

@@ -116,7 +116,7 @@ impl BucketPass {
             let aborted = std::mem::take(aborted).into_iter().collect();
             // Who had written what is noted of each segment: no header has to stay for that.
             let Rewrite { config, now_ms, .. } = &self.rewrite;
-            let cleaning = Cleaning::new(keys, aborted, [].into(), config, *now_ms);
+            let cleaning = Cleaning::new(keys, aborted, [].into(), epochs.clone(), config, *now_ms);
             // The last segment may reach further: what a tombstone there covers has yet to be found out.
             let cleaning = cleaning.covering_from(self.plan.to);
             // However old one is, until now readers have found here what it covers.
