@@ -239,7 +239,7 @@ impl Shard {
 
     /// Removes segments in the background, after readers have had time to finish. A log that was given away by then goes
     /// with its folder, or is closed; the folder's name may be another log's.
-    pub(crate) fn remove(&self, partition: &PartitionRef, job: RemoveJob) {
+    pub(crate) fn remove(&self, partition: &PartitionRef, mut job: RemoveJob) {
         let (shared, partition) = (Arc::clone(&self.shared), Rc::clone(partition));
         let delay = partition.borrow().settings.delete_delay;
         let name = partition.borrow().name().clone();
@@ -248,13 +248,16 @@ impl Shard {
             if !settled(&shared, &name).await {
                 return;
             }
-            if !partition.borrow_mut().begins_to_remove() {
-                shared.storage.remove(job.bytes());
-                return;
+            while partition.borrow_mut().begins_to_remove() {
+                job = job.sparing(&partition.borrow().log);
+                let is_done = remove(&shared, &name, job.clone()).await;
+                partition.borrow_mut().removed();
+                if is_done || shared.is_stopping() {
+                    return;
+                }
+                shared.world.clock.sleep(REMOVAL_PAUSE).await;
             }
-            let job = job.sparing(&partition.borrow().log);
-            remove(&shared, &name, job).await;
-            partition.borrow_mut().removed();
+            shared.storage.remove(job.bytes());
         });
     }
 
@@ -367,7 +370,7 @@ fn flush_each(jobs: &mut [FlushJob], root: &Path) -> (Vec<FlushTicket>, Result<(
 
 /// How long to wait before a checkpoint that could not be written is tried again.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
-/// Pause before it is tried again to remove a folder.
+/// Pause before it is tried again to remove segments, or a folder.
 const REMOVAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// Completes when the checkpoints are written; says whether they are. A recovery point below the first segment left

@@ -32,6 +32,26 @@ fn what_nothing_names_is_removed_when_somebody_asks_for_it() {
     });
 }
 
+/// Seed 2557 of the storm, where a sync failed. Else the segment takes room until the next start.
+#[test]
+fn a_segment_that_could_not_be_removed_from_a_disk_goes_later() {
+    run_with(377, &SETTINGS, async |cluster| {
+        cluster.settle().await;
+        create(cluster, 3, &[]).await;
+        produce(cluster, 0..1).await;
+        let disk = cluster.simulation.world(cluster.host(1)).disk;
+        // A segment takes this name before it goes.
+        let in_the_way = Path::new("/data").join(format!("{TOPIC}-0/{:020}.log.deleted", 0));
+        disk.create_dir_all(&in_the_way).expect("it is made");
+        produce(cluster, 1..200).await;
+        only_active_left(cluster, &[2, 3]).await;
+        cluster.simulation.sleep(Duration::from_secs(30)).await;
+        assert_eq!(segments(cluster, 1)[0], 0);
+        disk.remove_dir_all(&in_the_way).expect("it is removed");
+        only_active_left(cluster, &[1]).await;
+    });
+}
+
 /// Seed 13685 of the storm, where the cleaner was faster than one copy after another.
 #[test]
 fn copies_that_fail_again_and_again_keep_no_orphan() {
