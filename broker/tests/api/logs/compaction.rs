@@ -6,7 +6,7 @@ use wire::record::{BatchBuilder, Batches, Codec, NewRecord};
 
 use crate::exchange::with_settings;
 
-/// Offsets of the batches that can be read.
+/// Offsets of the batches with records that can be read.
 async fn batches(peer: &mut crate::exchange::Peer, end: i64) -> Vec<i64> {
     let (mut all, mut from) = (Vec::new(), 0);
     while from < end {
@@ -18,7 +18,8 @@ async fn batches(peer: &mut crate::exchange::Peer, end: i64) -> Vec<i64> {
         }
         for batch in Batches::new(&bytes) {
             let header = *batch.expect("it is whole").header();
-            all.push(header.base_offset);
+            // Of some that went the header stays.
+            all.extend((header.record_count > 0).then_some(header.base_offset));
             from = header.next_offset();
         }
     }
@@ -51,8 +52,7 @@ fn a_topic_that_nobody_writes_to_is_compacted_in_time() {
             batch.push(&NewRecord::new("often", "x", 1));
             assert_eq!(peer.append("prices", 0, &batch).await.error_code, 0);
         }
-        // Of its leader's first batch the header stays.
-        assert_eq!(until_compacted(peer, 9, 3).await, [0, 8]);
+        assert_eq!(until_compacted(peer, 9, 2).await, [8]);
     });
 }
 
