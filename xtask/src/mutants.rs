@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `Property: no_acked_loss` | this must fail, and nothing else counts |
 //! | `Brokers: 3` | with so many brokers in the storm; else with one |
+//! | `Bucket: true` | only in the seeds in which old segments go to a bucket: the others cannot notice |
 //! | `Tests: engine` | the property is a test of this package: the storm would need too much luck |
 //!
 //! It is caught if the property fails within so many seeds, on all of which the tree without it passes.
@@ -53,8 +54,8 @@ struct Mutant {
 
 /// What must notice a mutant.
 enum Judge {
-    /// The storm, with so many brokers.
-    Storm { brokers: usize },
+    /// The storm, with so many brokers; in all seeds, or in those with a bucket.
+    Storm { brokers: usize, needs_bucket: bool },
     /// A test of a package.
     Tests { package: String },
 }
@@ -172,7 +173,10 @@ impl Mutant {
         let property = property.with_context(|| format!("{name}: no line `Property: …`"))?;
         let judge = match (said.get("Tests"), said.get("Brokers")) {
             (Some(package), None) => Judge::Tests { package: (*package).to_owned() },
-            (None, brokers) => Judge::Storm { brokers: brokers.map_or(Ok(1), |n| n.parse())? },
+            (None, brokers) => Judge::Storm {
+                brokers: brokers.map_or(Ok(1), |n| n.parse())?,
+                needs_bucket: said.get("Bucket").map_or(Ok(false), |it| it.parse())?,
+            },
             (Some(_), Some(_)) => bail!("{name}: either tests or the storm must notice"),
         };
         Ok(Self { name, patch, property: (*property).to_owned(), judge })
@@ -251,8 +255,8 @@ impl Scratch {
         let patch = mutant.patch.to_str().context("the patch's path is not text")?;
         command(&self.tree, "git", &["apply", patch]).context("the patch no longer applies")?;
         match &mutant.judge {
-            Judge::Storm { brokers } => {
-                let seed = self.first_broken(&mutant.property, *brokers, args)?;
+            Judge::Storm { brokers, needs_bucket } => {
+                let seed = self.first_broken(&mutant.property, *brokers, *needs_bucket, args)?;
                 Ok(By::Storm { brokers: *brokers, seed })
             }
             Judge::Tests { package } => {
@@ -266,12 +270,19 @@ impl Scratch {
     }
 
     /// The first seed in which the property fails.
-    fn first_broken(&self, property: &str, brokers: usize, args: &Args) -> Result<u64> {
+    fn first_broken(
+        &self,
+        property: &str,
+        brokers: usize,
+        needs_bucket: bool,
+        args: &Args,
+    ) -> Result<u64> {
         self.build().context("the mutant does not compile")?;
         let (seeds, brokers) = (format!("0..{}", args.seeds), brokers.to_string());
         let output = Command::new(self.storm())
             .args(["--seeds", &seeds, "--brokers", &brokers, "--jobs", &args.jobs.to_string()])
             .args(["--until", property])
+            .args(needs_bucket.then_some("--bucket"))
             .current_dir(&self.tree)
             .output()?;
         let told = String::from_utf8_lossy(&output.stdout);
@@ -369,11 +380,11 @@ mod tests {
     #[test]
     fn the_lines_above_a_patch_say_what_must_notice_it() {
         let storm = |head| match read(head).map(|mutant| mutant.judge) {
-            Ok(Judge::Storm { brokers }) => Some(brokers),
+            Ok(Judge::Storm { brokers, needs_bucket }) => Some((brokers, needs_bucket)),
             _ => None,
         };
-        assert_eq!(storm("What.\n\nProperty: a"), Some(1));
-        assert_eq!(storm("What.\n\nProperty: a\nBrokers: 3"), Some(3));
+        assert_eq!(storm("What.\n\nProperty: a"), Some((1, false)));
+        assert_eq!(storm("What.\n\nProperty: a\nBrokers: 3\nBucket: true"), Some((3, true)));
         let judge = read("What.\n\nProperty: a\nTests: engine").map(|mutant| mutant.judge);
         assert!(matches!(judge, Ok(Judge::Tests { package }) if package == "engine"));
         assert!(read("What.").is_err());
