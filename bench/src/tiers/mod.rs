@@ -3,6 +3,7 @@
 //! loses its disk before there is anything in the bucket, and in the end: what is there does not have to come back.
 
 mod segments;
+mod tail;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,15 +22,12 @@ use e2e::s3::{OWNER, S3Server, TOOLS};
 
 use crate::compare::{RECORD_BYTES, bulk, median, whole};
 use crate::disks::{BROKERS, bytes_of, launch};
-use crate::latency;
 use crate::load::{self, FetchArgs, Fetched, ProduceArgs, Target};
 use crate::server::{forget_peaks, peaks};
 
 /// The topics, by where their old segments are.
 const DISK: &str = "disk";
 const BUCKET: &str = "bucket";
-/// For what is written and read at once.
-const TAIL: &str = "tail";
 /// Bytes of values on disks at most: so many tell how fast disks are, and each is there three times.
 const DISK_BYTES_MAX: u64 = 2_000_000_000;
 /// Records per second that are sent: no more than the one disk takes of all brokers and the store, and leaders copy
@@ -77,6 +75,9 @@ pub(crate) struct Args {
     /// Instead, tell what so many segments in the bucket take of brokers; nobody reads them, so they need no room.
     #[arg(long, value_name = "COUNT")]
     segments: Option<u32>,
+    /// Instead, tell how long new records take while old ones are read.
+    #[arg(long, conflicts_with = "segments")]
+    tail: bool,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
@@ -90,6 +91,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let store = S3Server::start(&["tier"], false)?;
     let product = Product::Klamm(args.klamm.clone());
     let mut cluster = launch(product, folder.path(), settings(&store)?)?;
+    if args.tail {
+        return tail::run(&cluster, folder.path(), args);
+    }
     let target = |cluster: &Cluster, topic| Target::of(cluster, topic, args.partitions);
     let (disk, bucket) = (target(&cluster, DISK)?, target(&cluster, BUCKET)?);
     create(&disk, &[])?;
@@ -114,7 +118,6 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     load::fetch(&whole(&bucket, records))?;
     println!("every byte of it is right");
     slowest = slowest.min(read_by_clients(&cluster, args.pairs, topics)?);
-    follow_tail(&cluster, args.pairs, &bucket, records)?;
     // All of it is due at once.
     alter(&cluster, DISK, &TIERED)?;
     until_tiered(folder.path(), DISK, args)?;
@@ -246,38 +249,6 @@ fn read_by_clients(cluster: &Cluster, pairs: usize, topics: [(&Target, u64); 2])
         })?);
     }
     Ok(slowest)
-}
-
-/// Tells how long new records take to their reader while all is quiet, and while another one catches up, in turns.
-fn follow_tail(cluster: &Cluster, pairs: usize, bucket: &Target, records: u64) -> Result<()> {
-    let tail = Target::of(cluster, TAIL, bucket.partitions)?;
-    let catch_up = FetchArgs { verify: false, ..whole(bucket, records) };
-    let p99 = |is_quiet: bool| {
-        create(&tail, &[])?;
-        // Programs, too, have to come back from disk then: that is over when the warm-up is.
-        empty_page_cache()?;
-        let (target, rate, record_bytes) = (tail.clone(), 1000, RECORD_BYTES);
-        let args =
-            latency::Args { target, rate, seconds: 10, warm_up: 5, record_bytes, batch_records: 1 };
-        let measured = std::thread::scope(|scope| {
-            let following = scope.spawn(|| latency::run(&args));
-            while !is_quiet && !following.is_finished() {
-                load::fetch(&catch_up)?;
-            }
-            following.join().expect("it does not panic")
-        });
-        load::delete_topic(&tail)?;
-        anyhow::Ok(measured?.p99_ms)
-    };
-    let mut all = Vec::new();
-    for _ in 0..pairs {
-        let (quiet, beside) = (p99(true)?, p99(false)?);
-        println!("p99 of new records: {quiet:.1} ms, and {beside:.1} ms while the bucket is read");
-        all.push((quiet, beside));
-    }
-    let (quiet, beside) = (median(all.iter().map(|it| it.0)), median(all.iter().map(|it| it.1)));
-    println!("p99 of new records: {quiet:.1} ms and {beside:.1} ms (medians of {pairs})");
-    Ok(())
 }
 
 /// How many records each partition has, and the checksum of [`Event::Digest`].
