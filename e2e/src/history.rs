@@ -272,6 +272,11 @@ pub fn now() -> i64 {
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
 
+/// The same in milliseconds, as records have it.
+pub fn now_ms() -> i64 {
+    now() / 1000
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

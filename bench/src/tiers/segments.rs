@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use e2e::cluster::Product;
-use e2e::cluster::segments::{EACH, commit_manifests, write_records};
+use e2e::cluster::segments::{EACH, commit_manifests};
 
 use super::check_memory;
 use crate::disks::{disk, launch};
@@ -30,7 +30,7 @@ pub(super) fn run(klamm: &Path, count: u32) -> Result<()> {
     let settings = [("remote.storage.enable", "true"), ("retention.ms", "-1")];
     cluster.create_topic_with(TOPIC, i32::try_from(partitions)?, &settings)?;
     cluster.settle(TOPIC)?;
-    write_records(&cluster, TOPIC)?;
+    cluster.write_to_each(TOPIC, EACH)?;
     std::thread::sleep(REST);
 
     let brokers = cluster.processes();

@@ -1,5 +1,6 @@
 //! Several brokers as processes of one cluster, to be harmed one by one: ours, or Apache Kafka's.
 
+mod clients;
 pub mod partitions;
 mod product;
 pub mod segments;
@@ -7,7 +8,7 @@ pub mod segments;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -236,7 +237,12 @@ impl Cluster {
     /// When the old one cannot be emptied.
     pub fn replace_disk(&self, id: i32) -> Result<()> {
         ensure!(!self.brokers.contains_key(&id), "broker {id} runs");
-        Ok(std::fs::remove_dir_all(&self.seats[index(id)].machine.data)?)
+        Ok(std::fs::remove_dir_all(self.disk(id))?)
+    }
+
+    /// Where a broker has its data.
+    pub fn disk(&self, id: i32) -> &Path {
+        &self.seats[index(id)].machine.data
     }
 
     /// Runs `klamm` with these arguments against the cluster; gives its output.
@@ -244,10 +250,38 @@ impl Cluster {
     /// # Errors
     /// When it fails.
     pub fn klamm(&self, arguments: &[&str]) -> Result<String> {
+        cache::run(self.command("")?.args(arguments))
+    }
+
+    /// The same with the words of a line.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn does(&self, words: &str) -> Result<String> {
+        cache::run(&mut self.command(words)?)
+    }
+
+    /// That command, yet to be run.
+    ///
+    /// # Errors
+    /// When the brokers are Kafka's.
+    pub fn command(&self, words: &str) -> Result<Command> {
         let Product::Klamm(binary) = &self.product else { bail!("Kafka has no klamm") };
         let mut command = Command::new(binary);
         without_our_settings(&mut command);
-        cache::run(command.args(arguments).env("KLAMM_BOOTSTRAP", self.bootstrap()))
+        command.args(words.split_whitespace()).env("KLAMM_BOOTSTRAP", self.bootstrap());
+        Ok(command)
+    }
+
+    /// The metrics of all brokers that run, one page behind the other.
+    ///
+    /// # Errors
+    /// When one does not tell.
+    pub fn metrics(&self) -> Result<String> {
+        self.brokers
+            .keys()
+            .map(|id| get(self.seats[index(*id)].http, "/metrics", ANSWER_LIMIT))
+            .collect()
     }
 
     /// The quorum's voters.

@@ -9,60 +9,19 @@ use anyhow::{Context, Result, ensure};
 use engine::LeaderEpoch;
 use engine::log::{EpochStart, Epochs};
 use engine::tier::{Manifest, ObjectId, Stored, Tier, partition_prefix};
-use wire::produce::request::{PartitionProduceData, TopicProduceData};
-use wire::record::{BatchBuilder, Codec, NewRecord};
-use wire::{CommitTierRequest, DescribeBrokersRequest, ProduceRequest, Records, Uuid};
+use wire::{CommitTierRequest, DescribeBrokersRequest, Uuid};
 
 use super::{ANSWER_LIMIT, Cluster, index};
 use crate::ask::ask;
-use crate::history::now;
+use crate::history::now_ms;
 
 /// How many each partition has: as many as a manifest names by itself, which is what takes the most memory.
 pub const EACH: u32 = 1000;
 /// Bytes that one is said to have. Small neighbours would be made one.
 const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Writes a record for each of them to all partitions of a topic: a log that ends before what is in the bucket would
-/// begin anew behind that.
-///
-/// # Errors
-/// When a broker does not take them.
-pub fn write_records(cluster: &Cluster, topic: &str) -> Result<()> {
-    let record = NewRecord { timestamp: now_ms(), key: None, value: None, headers: Vec::new() };
-    let mut batch = BatchBuilder::new(Codec::None);
-    for _ in 0..EACH {
-        batch.push(&record);
-    }
-    let batch = batch.finish().freeze();
-    let topic = cluster.described_by(1, topic)?;
-    for partition in &topic.partitions {
-        let data = PartitionProduceData {
-            index: partition.partition_index,
-            records: Some(Records::from(batch.clone())),
-            ..Default::default()
-        };
-        let data = TopicProduceData {
-            topic_id: topic.topic_id,
-            partition_data: vec![data],
-            ..Default::default()
-        };
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: 30_000,
-            topic_data: vec![data],
-            ..Default::default()
-        };
-        let leader = cluster.seats[index(partition.leader_id)].address;
-        let answer = ask(leader, &request, ANSWER_LIMIT)?;
-        let answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let codes: Vec<i16> = answers.map(|partition| partition.error_code).collect();
-        ensure!(codes == [0], "partition {}: errors {codes:?}", partition.partition_index);
-    }
-    Ok(())
-}
-
-/// Has the quorum know of [`EACH`] segments of each partition in `bucket`, a folder. The topic is tiered, has these
-/// [records](write_records), and nothing of it was copied.
+/// Has the quorum know of [`EACH`] segments of each partition in `bucket`, a folder. The topic is tiered, and nothing of it
+/// was copied. It has a record for each segment: a log that ends before what is in the bucket would begin anew behind that.
 ///
 /// # Errors
 /// When a manifest cannot be written, or the controller does not take the pointer to it.
@@ -121,8 +80,4 @@ fn manifest(epoch: LeaderEpoch, id: ObjectId) -> Manifest {
         manifest.push(segment, &epochs);
     }
     manifest
-}
-
-fn now_ms() -> i64 {
-    now() / 1000
 }

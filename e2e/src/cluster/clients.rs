@@ -1,0 +1,115 @@
+//! What clients leave in a cluster, made to order: records, committed offsets, a member that never commits.
+
+use std::io::Write as _;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use wire::produce::request::{PartitionProduceData, TopicProduceData};
+use wire::record::{BatchBuilder, Codec, NewRecord};
+use wire::{FindCoordinatorRequest, OffsetCommitRequest, ProduceRequest, Records, Str};
+
+use super::{ANSWER_LIMIT, Cluster, SETTLE_LIMIT, index};
+use crate::ask::ask;
+use crate::history::now_ms;
+use crate::process::{Process, until};
+
+impl Cluster {
+    /// Sends a record for each line, by `klamm produce` with these words: a topic, and options.
+    ///
+    /// # Errors
+    /// When they are refused.
+    pub fn produce(&self, words: &str, lines: &str) -> Result<()> {
+        let mut file = tempfile::NamedTempFile::new()?;
+        file.write_all(lines.as_bytes())?;
+        let mut produce = self.command(&format!("produce {words}"))?;
+        crate::cache::run(produce.arg("--file").arg(file.path())).map(drop)
+    }
+
+    /// Sends so many empty records to each partition of a topic, whose leaders are known.
+    ///
+    /// # Errors
+    /// When a broker does not take them.
+    pub fn write_to_each(&self, topic: &str, records: u32) -> Result<()> {
+        let record = NewRecord { timestamp: now_ms(), key: None, value: None, headers: Vec::new() };
+        let mut batch = BatchBuilder::new(Codec::None);
+        for _ in 0..records {
+            batch.push(&record);
+        }
+        let batch = batch.finish().freeze();
+        let topic = self.described_by(1, topic)?;
+        for partition in &topic.partitions {
+            let data = PartitionProduceData {
+                index: partition.partition_index,
+                records: Some(Records::from(batch.clone())),
+                ..Default::default()
+            };
+            let data = TopicProduceData {
+                topic_id: topic.topic_id,
+                partition_data: vec![data],
+                ..Default::default()
+            };
+            let request = ProduceRequest {
+                acks: -1,
+                timeout_ms: 30_000,
+                topic_data: vec![data],
+                ..Default::default()
+            };
+            let leader = self.seats[index(partition.leader_id)].address;
+            let answer = ask(leader, &request, ANSWER_LIMIT)?;
+            let answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+            let codes: Vec<i16> = answers.map(|partition| partition.error_code).collect();
+            ensure!(codes == [0], "partition {}: errors {codes:?}", partition.partition_index);
+        }
+        Ok(())
+    }
+
+    /// Commits offsets of a topic's first partitions for a group without members; also such as no log has.
+    ///
+    /// # Errors
+    /// When no coordinator takes them in time.
+    pub fn commit(&self, group: &str, topic: &str, offsets: &[i64]) -> Result<()> {
+        let partition = |(partition_index, offset): (i32, &i64)| OffsetCommitRequestPartition {
+            partition_index,
+            committed_offset: *offset,
+            ..Default::default()
+        };
+        let known =
+            until("the topic is known", SETTLE_LIMIT, || Ok(self.described_by(1, topic).ok()));
+        let topic = OffsetCommitRequestTopic {
+            topic_id: known?.topic_id,
+            partitions: (0..).zip(offsets).map(partition).collect(),
+            ..Default::default()
+        };
+        let group_id = Str::from(group);
+        let find = FindCoordinatorRequest {
+            coordinator_keys: vec![group_id.clone()],
+            ..Default::default()
+        };
+        let commit = OffsetCommitRequest { group_id, topics: vec![topic], ..Default::default() };
+        // The first one to ask has the coordinators' topic made, which they then have to read.
+        until(&format!("{group} has committed"), SETTLE_LIMIT, || {
+            let found =
+                self.ask_any(&find)?.coordinators.pop().context("no group in the answer")?;
+            let Some(seat) = self.seats.iter().find(|seat| seat.id == found.node_id) else {
+                return Ok(None);
+            };
+            let answer = ask(seat.address, &commit, ANSWER_LIMIT)?;
+            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Ok((partitions.filter(|it| it.error_code == 0).count() == offsets.len()).then_some(()))
+        })
+    }
+
+    /// Has `kcat` read a topic as the only member of a group, and never commit; waits until it has its partitions.
+    ///
+    /// # Errors
+    /// When it does not get them in time.
+    pub fn member(&self, group: &str, topic: &str) -> Result<Process> {
+        let mut kcat = Command::new("kcat");
+        kcat.args(["-b", &self.bootstrap(), "-X", "enable.auto.offset.store=false"]);
+        let member = Process::start(group, kcat.args(["-G", group, topic]), |_| None)?;
+        let has_joined = || Ok(member.notes().contains("assigned:").then_some(()));
+        until("it has its partitions", SETTLE_LIMIT, has_joined).with_context(|| member.notes())?;
+        Ok(member)
+    }
+}
