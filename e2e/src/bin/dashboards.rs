@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use e2e::{cache, monitoring};
+use e2e::cache;
+use e2e::monitoring::{self, mishaps};
 
 /// Ask a real Prometheus, which watches three brokers under load, all that dashboards and alerts ask; draw it. The
 /// first time, Prometheus is built, which takes some minutes.
@@ -29,6 +30,9 @@ struct Args {
     /// Only check the rules, and carry out their tests.
     #[arg(long)]
     rules: bool,
+    /// Instead, harm brokers in these ways, or in all, until each alert has fired; that takes 40 minutes.
+    #[arg(long, value_name = "MISHAP", num_args = 0.., value_parser = mishaps::names(), conflicts_with = "rules")]
+    alerts: Option<Vec<String>>,
 }
 
 fn main() -> ExitCode {
@@ -42,12 +46,18 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<()> {
-    if cache::is_skipped("dashboards", monitoring::TOOLS)? {
+    let tools = if args.alerts.is_some() { mishaps::TOOLS } else { monitoring::TOOLS };
+    if cache::is_skipped("dashboards", tools)? {
         return Ok(());
     }
     if args.rules {
         monitoring::Prometheus::check_rules()?;
         println!("the rules are sound, and do what their tests say");
+        return Ok(());
+    }
+    if let Some(names) = &args.alerts {
+        mishaps::raise(names)?;
+        println!("each alert has fired that should, and no other");
         return Ok(());
     }
     monitoring::of_three_brokers(Duration::from_secs(args.seconds), &args.to)

@@ -54,6 +54,14 @@ impl Api {
         self.ask("POST", path, object).map(drop)
     }
 
+    /// Deletes the object at `path`.
+    ///
+    /// # Errors
+    /// When it is refused.
+    pub fn delete(&self, path: &str) -> Result<()> {
+        self.ask("DELETE", path, "").map(drop)
+    }
+
     /// One request on a connection of its own, by HTTP/1.0: the answer ends where the connection does.
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value> {
         let mut stream = UnixStream::connect(&self.socket)?;

@@ -292,6 +292,17 @@ impl<'a> Stage<'a> {
         ids.find(is_it).with_context(|| format!("{pod} has no process here"))
     }
 
+    /// What a pod tells of a series, or of all with this name together.
+    ///
+    /// # Errors
+    /// When it does not.
+    pub fn metric(&self, namespace: &str, pod: &str, series: &str) -> Result<f64> {
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:9644/proxy/metrics");
+        let page = self.site.kubectl(&["get", "--raw", &path])?;
+        crate::monitoring::sum(&page, series)
+            .with_context(|| format!("{pod} does not tell {series}"))
+    }
+
     /// Sends a signal to the process of a broker's pod.
     ///
     /// # Errors
@@ -380,7 +391,7 @@ pub fn uids(pods: &[Value]) -> Vec<(String, String)> {
 }
 
 /// One of an object's conditions; null if it is not there.
-fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
     let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
     conditions.find(|it| it["type"] == type_).unwrap_or(&Value::Null)
 }

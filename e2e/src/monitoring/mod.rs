@@ -5,6 +5,7 @@
 //! brokers under load ─► prometheus.rs reads their metrics, with the chart's rules
 //!                         ▲ panels.rs asks what Grafana would, of the chart's dashboards
 //!                         └ page.rs draws the answers; a browser takes a picture
+//! mishaps.rs harms brokers ─► the same rules ─► alerts.rs: who is woken, and who should be
 //! ```
 
 use std::net::SocketAddr;
@@ -18,10 +19,13 @@ use crate::library::{Library, Timeouts};
 use crate::load::Load;
 use crate::order::Order;
 
+mod alerts;
+pub mod mishaps;
 mod page;
 mod panels;
 mod prometheus;
 
+pub use alerts::Alerts;
 pub use prometheus::{Prometheus, TOOLS, Target};
 
 /// Where series say whose they are, as on Kubernetes: namespace and Cluster.
@@ -62,31 +66,43 @@ pub fn of_three_brokers(time: Duration, folder: &Path) -> Result<()> {
     cluster.klamm(&["consume", TOPIC, "--group", "billing-service", "--count", "1000"])?;
     let mistake = cluster.klamm(&["topic", "describe", "order-plaecd"]);
     ensure!(mistake.is_err(), "there is no such topic");
-    let target = |(id, address): (i32, SocketAddr)| {
-        let pod = format!("demo-{}", id - 1);
-        Target::new(address.to_string(), WHOSE, &pod)
-    };
-    let targets: Vec<Target> = cluster.http().into_iter().map(target).collect();
-    let prometheus = Prometheus::start(&[], &targets)?;
+    let prometheus = Prometheus::start(&[], &targets(&cluster, WHOSE[1]))?;
     let begun = Instant::now();
     while begun.elapsed() < time {
         load.go_on()?;
         std::thread::sleep(PAUSE);
     }
-    look(&prometheus, &[("cluster", WHOSE), ("topics", WHOSE)], time, folder, &[])
+    look(&prometheus, &[("cluster", WHOSE), ("topics", WHOSE)], time, folder)?;
+    Alerts::of_laptop(&prometheus).wait(Duration::ZERO)
+}
+
+/// The brokers of a cluster, called as the pods of a Cluster with this name would be.
+fn targets(cluster: &Cluster, name: &str) -> Vec<Target> {
+    let target = |(id, address): (i32, SocketAddr)| {
+        Target::new(address.to_string(), [WHOSE[0], name], &format!("{name}-{}", id - 1))
+    };
+    cluster.http().into_iter().map(target).collect()
+}
+
+/// What a page of metrics tells of a series, or of all with this name together; `None` if there is none.
+pub fn sum(page: &str, series: &str) -> Option<f64> {
+    let lines = page.lines().filter_map(|line| line.strip_prefix(series));
+    let values = lines
+        .filter(|rest| rest.starts_with([' ', '{']))
+        .filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok());
+    values.reduce(|sum, value| sum + value)
 }
 
 /// Asks all that dashboards ask about the last so long, each of a Cluster in a namespace, and what rules come to;
-/// writes the pages into a folder. `empty` are panels that are rightly so, each with the reason.
+/// writes the pages into a folder.
 ///
 /// # Errors
-/// With the panels that show nothing, the rules that come to nothing, and the alerts that fire.
+/// With the panels that show nothing, the rules that come to nothing, and the targets that are down.
 pub fn look(
     prometheus: &Prometheus,
     dashboards: &[(&str, [&str; 2])],
     time: Duration,
     folder: &Path,
-    empty: &[(&str, &str)],
 ) -> Result<()> {
     std::fs::create_dir_all(folder)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
@@ -96,7 +112,7 @@ pub fn look(
         let mut answered = Vec::new();
         for panel in panels {
             let answer = panel.ask(prometheus, *whose, (now - time.as_secs_f64(), now))?;
-            let known = EMPTY.iter().chain(empty).find(|(title, _)| *title == panel.title());
+            let known = EMPTY.iter().find(|(title, _)| *title == panel.title());
             match known {
                 _ if panels::has_data(&answer) => {}
                 Some((empty, why)) => println!("{title}: {empty} shows nothing: {why}"),
@@ -114,10 +130,10 @@ pub fn look(
     Ok(())
 }
 
-/// What is wrong with rules.
+/// What is wrong with rules and targets.
 fn rules(prometheus: &Prometheus) -> Result<Vec<String>> {
     let mut wrong = Vec::new();
-    for name in prometheus::recorded()? {
+    for name in prometheus::declared("record")? {
         if prometheus.now(&name)?.is_empty() && name != "klamm:restarting:max" {
             wrong.push(format!("{name} records nothing"));
         }
@@ -126,10 +142,8 @@ fn rules(prometheus: &Prometheus) -> Result<Vec<String>> {
     if !prometheus.now(failures)?.is_empty() {
         wrong.push("a rule cannot be carried out".to_owned());
     }
-    // That nobody operates a laptop is no surprise.
-    let firing = "ALERTS{alertstate=\"firing\",alertname!=\"KlammOperatorMissing\"}";
-    for alert in prometheus.now(firing)? {
-        wrong.push(format!("all is well, and somebody is woken: {:?}", alert.metric));
+    for target in prometheus.now("up == 0")? {
+        wrong.push(format!("{:?} does not answer", target.metric));
     }
     Ok(wrong)
 }

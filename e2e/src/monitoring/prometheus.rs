@@ -12,7 +12,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::cache;
-use crate::process::{Process, around, until};
+use crate::kube::Site;
+use crate::process::{Process, around, until, until_each};
 use crate::server::free_port;
 
 /// What it needs to be built.
@@ -24,6 +25,8 @@ const PACKAGES: [&str; 2] = [
 ];
 /// Rules and their tests, in the chart.
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/rules");
+/// Where people are told how a Prometheus finds pods.
+const PAGE: &str = include_str!("../../../docs/operations/monitor.md");
 const READY_LIMIT: Duration = Duration::from_secs(30);
 /// How often it reads metrics and looks at its rules: a minute is to be enough for all.
 const EVERY: &str = "2s";
@@ -54,13 +57,13 @@ pub struct Prometheus {
     process: Process,
 }
 
-/// The names of what the rules record.
+/// The names of the brokers' rules of a kind, `record` or `alert`.
 ///
 /// # Errors
 /// When there are no rules.
-pub(super) fn recorded() -> Result<Vec<String>> {
+pub(super) fn declared(kind: &str) -> Result<Vec<String>> {
     let text = std::fs::read_to_string(format!("{RULES}/brokers.yaml")).context(RULES)?;
-    let names = text.lines().filter_map(|line| line.trim().strip_prefix("- record: "));
+    let names = text.lines().filter_map(|line| line.trim().strip_prefix(&format!("- {kind}: ")));
     Ok(names.map(str::to_owned).collect())
 }
 
@@ -121,23 +124,40 @@ impl Prometheus {
     /// # Errors
     /// When it cannot be built, or does not answer in time.
     pub fn start(prefix: &[OsString], targets: &[Target]) -> Result<Self> {
+        let target = |it: &Target| json!({ "targets": [it.address], "labels": it.labels });
+        let targets: Vec<_> = targets.iter().map(target).collect();
+        // JSON is YAML as well.
+        let job = json!({ "job_name": "klamm", "static_configs": targets });
+        Self::with_job(prefix, &format!("  - {job}\n"))
+    }
+
+    /// Starts it beside a Kubernetes, whose pods it finds by the job of `docs/operations/monitor.md`.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn discovering(site: &Site) -> Result<Self> {
+        let job =
+            PAGE.split("scrape_configs:\n").nth(1).and_then(|rest| rest.split_once("rule_files:"));
+        let (job, _) = job.context("the page has a job")?;
+        let kubeconfig = cache::run(site.command("printenv").arg("KUBECONFIG"))?;
+        let from_outside = format!("role: pod, kubeconfig_file: {}", json!(kubeconfig.trim()));
+        Self::with_job(site.prefix(), &job.replace("role: pod", &from_outside))
+    }
+
+    /// Starts it with this item of `scrape_configs`.
+    fn with_job(prefix: &[OsString], job: &str) -> Result<Self> {
         let (folder, tools) =
             (tempfile::Builder::new().prefix("klamm-prometheus-").tempdir()?, Self::build()?);
         let address = format!("127.0.0.1:{}", free_port()?);
-        let own = json!({ "targets": [address] });
-        let job = |name: &str, targets: Vec<serde_json::Value>| json!({ "job_name": name, "static_configs": targets });
-        let target = |it: &Target| json!({ "targets": [it.address], "labels": it.labels });
-        let targets = targets.iter().map(target);
-        // JSON is YAML as well.
-        let config = json!({
-            "global": {
-                "scrape_interval": EVERY, "scrape_timeout": EVERY, "evaluation_interval": EVERY,
-            },
-            "rule_files": [format!("{RULES}/brokers.yaml"), format!("{RULES}/operator.yaml")],
-            "scrape_configs": [job("klamm", targets.collect()), job("prometheus", vec![own])],
+        let own = json!({ "job_name": "prometheus", "static_configs": [{ "targets": [address] }] });
+        let global = json!({
+            "scrape_interval": EVERY, "scrape_timeout": EVERY, "evaluation_interval": EVERY,
         });
+        let rules = json!([format!("{RULES}/brokers.yaml"), format!("{RULES}/operator.yaml")]);
+        let config =
+            format!("global: {global}\nrule_files: {rules}\nscrape_configs:\n{job}  - {own}\n");
         let file = folder.path().join("prometheus.yml");
-        std::fs::write(&file, config.to_string())?;
+        std::fs::write(&file, config)?;
         let mut command = Command::new(tools.join("prometheus"));
         command.arg("--config.file").arg(&file).arg("--storage.tsdb.path").arg(folder.path());
         command.args(["--web.listen-address", &address, "--log.level", "warn"]);
@@ -150,6 +170,16 @@ impl Prometheus {
         });
         ready.with_context(|| this.process.notes())?;
         Ok(this)
+    }
+
+    /// Waits until so many brokers and operators answer it.
+    ///
+    /// # Errors
+    /// When they do not in time.
+    pub fn until_it_sees(&self, count: usize) -> Result<()> {
+        until_each(Duration::from_secs(1), &format!("{count} targets are up"), READY_LIMIT, || {
+            Ok((self.now("up{job=\"klamm\"} == 1")?.len() == count).then_some(()))
+        })
     }
 
     /// What a query gives now.
@@ -165,7 +195,9 @@ impl Prometheus {
     /// # Errors
     /// When it is wrong.
     pub(super) fn between(&self, (start, end): (f64, f64), query: &str) -> Result<Vec<Series>> {
-        let ends = [format!("--start={start}"), format!("--end={end}"), "--step=2s".to_owned()];
+        // As Grafana does: no more points than a chart has room for.
+        let step = format!("--step={:.0}s", ((end - start) / 200.0).max(2.0));
+        let ends = [format!("--start={start}"), format!("--end={end}"), step];
         self.ask("range", &ends, query)
     }
 

@@ -47,7 +47,7 @@ pub fn prepare(wanted: &[&Scenario]) -> Result<()> {
     if is_any_of(monitoring::ALL) {
         Prometheus::build()?;
     }
-    if is_any_of(tiers::ALL) {
+    if is_any_of(tiers::ALL) || is_any_of(monitoring::ALL) {
         S3Server::build()?;
     }
     Ok(())

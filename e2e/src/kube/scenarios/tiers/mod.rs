@@ -77,14 +77,14 @@ const READY: Duration = Duration::from_secs(90);
 const TOLD: Duration = Duration::from_secs(120);
 
 /// Starts a store that is there as long as the stage is.
-fn open(stage: &mut Stage<'_>) -> Result<Arc<Store>> {
+pub(super) fn open(stage: &mut Stage<'_>) -> Result<Arc<Store>> {
     let store = Arc::new(Store::open(stage.site())?);
     stage.keep(Arc::clone(&store));
     Ok(store)
 }
 
 /// A Cluster of so many brokers with this `tieredStorage`. What is `lag` old is in the bucket, and soon nowhere else.
-fn tiered(name: &str, brokers: u8, storage: &str, lag: Duration) -> String {
+pub(super) fn tiered(name: &str, brokers: u8, storage: &str, lag: Duration) -> String {
     let spec = format!("spec: {{tieredStorage: {{{storage}}}, ");
     let config = format!(
         "config: {{klamm.remote.copy.max.lag.ms: \"{}\", log.local.retention.bytes: \"1\", \
@@ -95,14 +95,14 @@ fn tiered(name: &str, brokers: u8, storage: &str, lag: Duration) -> String {
 }
 
 /// A file of so many lines, each so long.
-fn lines(count: usize, bytes: usize) -> Result<NamedTempFile> {
+pub(super) fn lines(count: usize, bytes: usize) -> Result<NamedTempFile> {
     let mut file = NamedTempFile::new()?;
     file.write_all(("x".repeat(bytes - 1) + "\n").repeat(count).as_bytes())?;
     Ok(file)
 }
 
 /// Writes the lines of a file to a topic of the Cluster `demo`.
-fn produce(stage: &Stage<'_>, topic: &str, lines: &NamedTempFile) -> Result<()> {
+pub(super) fn produce(stage: &Stage<'_>, topic: &str, lines: &NamedTempFile) -> Result<()> {
     let path = lines.path().display().to_string();
     klamm(stage, &["produce", topic, "--file", &path]).map(drop)
 }
@@ -115,7 +115,7 @@ fn alone(stage: &Stage<'_>, topic: &str) -> Result<i64> {
 }
 
 /// Waits until the bucket alone has more records of a topic than this; says how many.
-fn until_alone(stage: &Stage<'_>, topic: &str, more_than: i64) -> Result<i64> {
+pub(super) fn until_alone(stage: &Stage<'_>, topic: &str, more_than: i64) -> Result<i64> {
     until("old records are in the bucket alone", TOLD, || {
         // Whoever is asked may be away just now.
         Ok(alone(stage, topic).ok().filter(|count| *count > more_than))

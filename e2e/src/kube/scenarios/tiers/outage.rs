@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::super::topic;
 use super::{READY, lines, open, produce, tiered, until_alone, until_told};
@@ -71,8 +71,5 @@ fn fill(stage: &Stage<'_>) -> Result<f64> {
 
 /// What the first broker tells of itself.
 fn metric(stage: &Stage<'_>, name: &str) -> Result<f64> {
-    let pod = format!("/api/v1/namespaces/{}/pods/demo-0:9644", stage.namespace());
-    let page = stage.site().kubectl(&["get", "--raw", &format!("{pod}/proxy/metrics")])?;
-    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    Ok(value.with_context(|| format!("it does not tell {name}"))?.parse()?)
+    stage.metric(stage.namespace(), "demo-0", name)
 }

@@ -1,8 +1,8 @@
-//! What Prometheus and Grafana see of operator and brokers, by what the chart gives them.
+//! What Prometheus and Grafana see of operator and brokers, by what the chart gives them; and what a report tells.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -11,18 +11,50 @@ use super::super::evidence::OPERATOR;
 use super::super::site::OPERATOR_RELEASE;
 use super::super::witness::{self, Witness};
 use super::super::{Scenario, Stage};
-use super::topic;
+use super::pages::Person;
+use super::{klamm, tiers, topic, until_whole};
 use crate::cache;
-use crate::monitoring::{self, Prometheus, Target};
+use crate::kube::store::Store;
+use crate::monitoring::{self, Alerts, Prometheus, Target};
+use crate::s3::OWNER;
 
-pub(super) const ALL: &[Scenario] = &[Scenario {
-    number: 68,
-    name: "Prometheus' operator takes what the chart gives it, and each panel shows something",
-    limit: Duration::from_secs(420),
-    is_smoke: false,
-    needs_testbed: true,
-    run: monitored,
-}];
+mod mishaps;
+mod report;
+
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        number: 68,
+        name: "Prometheus' operator takes what the chart gives it, and each panel shows something",
+        limit: Duration::from_secs(600),
+        is_smoke: false,
+        needs_testbed: true,
+        run: monitored,
+    },
+    Scenario {
+        number: 77,
+        name: "a report has none of the secrets that were planted",
+        limit: Duration::from_secs(240),
+        is_smoke: false,
+        needs_testbed: true,
+        run: report::run,
+    },
+    Scenario {
+        number: 78,
+        name: "nobody is woken in an hour of load, with a roll and one more broker",
+        limit: Duration::from_secs(4000),
+        is_smoke: false,
+        needs_testbed: true,
+        run: healthy_hour,
+    },
+    Scenario {
+        number: 79,
+        name: "the operator's alerts fire when they should, and no others",
+        limit: Duration::from_secs(3600),
+        is_smoke: false,
+        needs_testbed: true,
+        run: mishaps::run,
+    },
+];
 
 /// Where the kinds are.
 const MODULE: &str = "github.com/prometheus-operator/prometheus-operator@v0.93.0";
@@ -31,13 +63,9 @@ const KINDS: [&str; 2] = ["podmonitors", "prometheusrules"];
 const WATCHED: Duration = Duration::from_secs(90);
 /// Where the pages are written.
 const PAGES: &str = "target/dashboards/kubernetes";
-/// Panels that are rightly empty here, and why.
-const EMPTY: &[(&str, &str)] = &[
-    ("Oldest record that is not there", "there is no bucket"),
-    ("Yet to be copied", "there is no bucket"),
-    ("Requests to the bucket", "there is no bucket"),
-    ("Cost of requests in a day", "there is no bucket"),
-];
+const HOUR: Duration = Duration::from_secs(3600);
+/// What is so old goes to the bucket.
+const LAG: Duration = Duration::from_secs(20);
 
 fn monitored(stage: &mut Stage<'_>) -> Result<()> {
     let site = stage.site();
@@ -66,7 +94,7 @@ fn kinds() -> Result<PathBuf> {
     Ok(Path::new(folder).join("example/prometheus-operator-crd"))
 }
 
-fn is_seen(stage: &Stage<'_>) -> Result<()> {
+fn is_seen(stage: &mut Stage<'_>) -> Result<()> {
     let site = stage.site();
     // Whether there is something to tell is seen by the chart itself.
     site.install_operator(&[])?;
@@ -77,19 +105,45 @@ fn is_seen(stage: &Stage<'_>) -> Result<()> {
     let count = dashboards["data"].as_object().map_or(0, serde_json::Map::len);
     ensure!(count == 3, "{count} dashboards");
 
-    witness::prepare(stage, 3)?;
+    prepare(stage)?;
     // One that cannot be had: there is something to tell.
     stage.apply(&topic("too-wide", "partitions: 1, replicas: 9"))?;
     let witness = Witness::begin(stage)?;
     let targets = targets(stage, &monitor)?;
     ensure!(targets.len() == 4, "{} pods are found", targets.len());
     let prometheus = Prometheus::start(site.prefix(), &targets)?;
+    // A reader of old records, which then falls behind.
+    tiers::until_alone(stage, witness::TOPIC, 0)?;
+    klamm(stage, &["consume", witness::TOPIC, "--group", "billing", "--count", "1000"])?;
     std::thread::sleep(WATCHED);
     let demo = [stage.namespace(), "demo"];
     let dashboards = [("cluster", demo), ("topics", demo), ("operator", [OPERATOR, ""])];
-    let looked = monitoring::look(&prometheus, &dashboards, WATCHED, Path::new(PAGES), EMPTY);
+    let looked = monitoring::look(&prometheus, &dashboards, WATCHED, Path::new(PAGES));
     witness.end()?;
-    looked
+    looked.and_then(|()| Alerts::of(&prometheus).wait(Duration::ZERO))
+}
+
+/// Three brokers with a bucket, and the witness' topic.
+fn prepare(stage: &mut Stage<'_>) -> Result<()> {
+    let store = tiers::open(stage)?;
+    Store::give_keys(stage, OWNER)?;
+    witness::prepare_with(stage, &tiers::tiered("demo", 3, &store.declared(), LAG))
+}
+
+fn healthy_hour(stage: &mut Stage<'_>) -> Result<()> {
+    let prometheus = Prometheus::discovering(stage.site())?;
+    prepare(stage)?;
+    let (begun, witness) = (Instant::now(), Witness::begin(stage)?);
+    // Early: alerts that wait for half an hour have that long to take it amiss.
+    Person::new(stage)?.does("kubectl klamm restart --wait --within 5m")?;
+    stage.kubectl(&["scale", "cluster.klamm.io", "demo", "--replicas=4"])?;
+    until_whole(stage, 4)?;
+    // Who sees nobody wakes nobody: four brokers and the operator.
+    prometheus.until_it_sees(5)?;
+    std::thread::sleep(HOUR.saturating_sub(begun.elapsed()));
+    prometheus.until_it_sees(5)?;
+    stage.figure("acked", witness.end()?.verdict.acked as f64);
+    Alerts::of(&prometheus).wait(Duration::ZERO)
 }
 
 /// The pods that a PodMonitor selects, in this namespace and the operator's, with the labels that it gives them.
