@@ -185,7 +185,7 @@ fn clients(root: &Path, _: &Args) -> Result<()> {
     // These wait half of the time or more; the others measure, and have the machine to themselves.
     let run = r#"
         [ "$CARGO_PKG_NAME" = e2e ] || exit 0
-        case "${0##*/}" in clients-* | kafka_tools-*) threads=2 ;; *) threads=1 ;; esac
+        case "${0##*/}" in clients-* | kafka_tools-* | seeing-*) threads=2 ;; *) threads=1 ;; esac
         exec "$0" --test-threads=$threads "$@"
     "#;
     test(root, run, &["--tests"])

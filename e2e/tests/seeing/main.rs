@@ -1,0 +1,10 @@
+//! What people are told of real brokers is true: how far groups are behind, and what is wrong.
+
+#![allow(
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    reason = "real processes run in real time, beside real files"
+)]
+
+mod doctor;
+mod lag;
