@@ -18,6 +18,7 @@ mod disks;
 mod floor;
 mod latency;
 mod load;
+mod metrics;
 mod payload;
 mod server;
 mod tiers;
@@ -50,6 +51,8 @@ enum Command {
     Tiers(tiers::Args),
     /// Kill brokers while keys of a compacted topic are updated; none may have another value than its newest.
     Compaction(compaction::Args),
+    /// Tell what `/metrics` costs with very many partitions and groups.
+    Metrics(metrics::Args),
 }
 
 fn main() -> Result<()> {
@@ -62,6 +65,7 @@ fn main() -> Result<()> {
         Command::Compare(args) => compare::run(&args),
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
+        Command::Metrics(args) => metrics::run(&args),
     }
 }
 

@@ -58,6 +58,8 @@ enum Command {
     Image(image::Args),
     /// Run librdkafka's own test of compacted topics, or others of its tests, against a broker.
     Librdkafka(Passed),
+    /// Tell what `/metrics` costs with 10,000 partitions and 1,000 groups; a quiet machine is needed.
+    Metrics(Passed),
     Mutants(mutants::Args),
     /// Harm three brokers while clients send and read, and judge what the clients saw; root is needed.
     Nemesis(Passed),
@@ -98,6 +100,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Frames(args) => frames::run(root, &args),
         Command::Image(args) => image::run(root, &args),
         Command::Librdkafka(passed) => programs::harm(root, "librdkafka", &passed),
+        Command::Metrics(passed) => programs::measure(root, "metrics", &passed),
         Command::Mutants(args) => mutants::run(root, &args),
         Command::Nemesis(passed) => programs::harm(root, "nemesis", &passed),
         Command::Partitions(passed) => programs::harm(root, "partitions", &passed),

@@ -7,6 +7,7 @@
 //! | `dashboards` | `e2e/src/monitoring` |
 //! | `failover`, `nemesis`, `power` | `e2e/src/failover`, `e2e/src/nemesis`, `e2e/src/power` |
 //! | `librdkafka` | `e2e/src/bin/librdkafka.rs` |
+//! | `metrics` | `bench/src/metrics.rs` |
 //! | `partitions` | `e2e/src/cluster/partitions.rs` |
 
 use std::path::{Path, PathBuf};
