@@ -171,13 +171,18 @@ impl Redaction {
     /// What is known of a cluster, as JSON without secrets.
     pub(crate) fn facts(&self, facts: &Facts) -> Value {
         let mut value = json!(facts);
+        self.value(&mut value);
         for of in ["topics", "groups"] {
-            if let Value::Object(map) = &mut value[of] {
-                let all = std::mem::take(map).into_iter();
-                *map = all.map(|(name, it)| (self.name(&name), it)).collect();
+            let Value::Object(map) = &mut value[of] else { continue };
+            for (name, it) in std::mem::take(map) {
+                // A group's name may be any text; two that differ only in their secrets stay two.
+                let mut name = self.names.get(&name).cloned().unwrap_or_else(|| self.text(&name));
+                if map.contains_key(&name) {
+                    name = format!("{name} {}", map.len());
+                }
+                map.insert(name, it);
             }
         }
-        self.value(&mut value);
         value
     }
 
@@ -320,6 +325,15 @@ mod tests {
         assert_eq!(object["spec"]["config"]["num.partitions"], "3");
         assert_eq!(object["spec"]["containers"][0]["args"][4], "-v");
         assert_eq!(object["spec"]["automountServiceAccountToken"], false);
+    }
+
+    #[test]
+    fn a_group_loses_the_secret_in_its_name() {
+        let names = ["shop?token=hunter2", "shop?token=hunter3"];
+        let groups = names.map(|name| (name.to_owned(), Default::default())).into();
+        let told = plain().facts(&Facts { groups, ..Default::default() });
+        assert!(!told.to_string().contains("hunter"), "{told}");
+        assert_eq!(told["groups"].as_object().unwrap().len(), 2);
     }
 
     #[test]
