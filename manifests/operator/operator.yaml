@@ -159,6 +159,8 @@ spec:
             - {name: http, containerPort: 9644}
           livenessProbe:
             httpGet: {path: /livez, port: http}
+            # One that is busy is not dead: the next one would have all of it to do again.
+            timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2

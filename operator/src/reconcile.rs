@@ -7,6 +7,9 @@
 //! The caller owns the clock and the loop: it calls [`Reconciler::reconcile_all`] or [`Reconciler::reconcile_some`]
 //! when resources changed, and [`Reconciler::reconcile_due`] after the [`Pass::next`] of the pass before. On
 //! Kubernetes each Cluster has a reconciler of its own, so that one whose brokers do not answer holds up no other.
+//!
+//! A Topic at which a look found nothing to do or to tell is *at rest*. When its time comes it is passed over, unless its
+//! resource has changed or the brokers say that its topic has.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +24,8 @@ use crate::cluster::{self, ClusterSeen};
 use crate::consumer_group::{self, Progress};
 use crate::kafka::Admin;
 use crate::now::{Now, millis, rfc3339};
-use crate::platform::{Event, Platform, Resources, Running};
-use crate::topic;
+use crate::platform::{Event, Platform, Resources, Running, cluster_of};
+use crate::topic::{self, News};
 
 /// The first wait after a step failed; it doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
@@ -51,6 +54,8 @@ pub struct Reconciler {
     cluster: Option<Key>,
     /// One entry per resource that was listed in the last pass.
     schedule: BTreeMap<Key, Schedule>,
+    /// By Cluster.
+    news: BTreeMap<Key, News>,
 }
 
 /// When a resource is due again, and what is remembered of it between passes.
@@ -60,6 +65,8 @@ struct Schedule {
     failures: u32,
     written: Option<Duration>,
     progress: Option<Progress>,
+    /// What a Topic was when it came to rest, if it has.
+    at_rest: Option<Rc<Resource>>,
 }
 
 /// How a resource came out of a look at it.
@@ -89,6 +96,8 @@ struct Look {
     next: Next,
     steps: usize,
     written: bool,
+    /// Of a Topic: it is as declared, and its status has said so before.
+    is_idle: bool,
 }
 
 /// A Cluster, as those that name it see it.
@@ -97,22 +106,23 @@ type Seen = (ClusterSeen, Option<Rc<dyn Admin>>);
 impl Reconciler {
     /// Reconciles all that `platform` lists.
     pub fn new(platform: Rc<dyn Platform>) -> Self {
-        Self { platform, cluster: None, schedule: BTreeMap::new() }
+        Self { platform, cluster: None, schedule: BTreeMap::new(), news: BTreeMap::new() }
     }
 
     /// Reconciles what belongs to one Cluster, itself among it.
     pub fn of_cluster(platform: Rc<dyn Platform>, cluster: Key) -> Self {
-        Self { platform, cluster: Some(cluster), schedule: BTreeMap::new() }
+        Self { platform, cluster: Some(cluster), schedule: BTreeMap::new(), news: BTreeMap::new() }
     }
 
     /// Looks at every resource: Clusters first, then Topics and ConsumerGroups, several side by side.
     pub fn reconcile_all(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
-        Box::pin(self.pass(now, |_, _| true))
+        self.news.clear();
+        Box::pin(self.pass(now, |_| true))
     }
 
     /// Looks at the resources whose time has come.
     pub fn reconcile_due(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
-        Box::pin(self.pass(now, move |_, due| due <= now.tick))
+        Box::pin(self.pass(now, |_| false))
     }
 
     /// Looks at these resources, and at those whose time has come.
@@ -121,25 +131,24 @@ impl Reconciler {
         keys: &'a BTreeSet<Key>,
         now: Now,
     ) -> LocalBoxFuture<'a, Pass> {
-        Box::pin(self.pass(now, move |it, due| due <= now.tick || keys.contains(it)))
+        Box::pin(self.pass(now, |it| keys.contains(it)))
     }
 
-    /// Looks at one resource.
-    pub fn reconcile_one<'a>(&'a mut self, key: &'a Key, now: Now) -> LocalBoxFuture<'a, Pass> {
-        Box::pin(self.pass(now, move |it, _| it == key))
-    }
-
-    async fn pass(&mut self, now: Now, is_wanted: impl Fn(&Key, Duration) -> bool) -> Pass {
+    async fn pass(&mut self, now: Now, is_named: impl Fn(&Key) -> bool) -> Pass {
         let all = self.platform.resources();
         let listed: Vec<(&Key, &Rc<Resource>)> = match &self.cluster {
             Some(cluster) => all.of_cluster(cluster).collect(),
             None => all.iter().collect(),
         };
         let mut before = std::mem::take(&mut self.schedule);
-        let (mut clusters, mut others) = (Vec::new(), Vec::new());
+        let (mut clusters, mut others, mut resting) = (Vec::new(), Vec::new(), Vec::new());
         for (key, resource) in listed {
-            let schedule = before.remove(key).unwrap_or_default();
-            if !is_wanted(key, schedule.due) {
+            let mut schedule = before.remove(key).unwrap_or_default();
+            let is_same = |it: &Rc<Resource>| Rc::ptr_eq(it, resource) || it == resource;
+            schedule.at_rest.take_if(|it| is_named(key) || !is_same(it));
+            if schedule.at_rest.is_some() {
+                resting.push((key, resource, schedule));
+            } else if !is_named(key) && schedule.due > now.tick {
                 self.schedule.insert(key.clone(), schedule);
             } else if key.kind == Kind::Cluster {
                 clusters.push((key, resource, schedule));
@@ -154,15 +163,21 @@ impl Reconciler {
             self.note(key, schedule, &look, now, &mut pass);
         }
         // Each Cluster is asked once, after its own look.
-        let named: BTreeSet<Key> =
-            others.iter().map(|(_, resource, _)| crate::platform::cluster_of(resource)).collect();
-        let mut seen: BTreeMap<Key, RefCell<Seen>> = BTreeMap::new();
-        for cluster in named {
-            let looked = cluster::see(&cluster, &all, self.platform.as_ref()).await;
-            seen.insert(cluster, RefCell::new(looked));
+        let due = resting.iter().filter(|(_, _, schedule)| schedule.due <= now.tick);
+        let named = others.iter().chain(due).map(|(_, resource, _)| cluster_of(resource));
+        let seen = self.see(named.collect(), &all, now).await;
+        for (key, resource, mut schedule) in resting {
+            if seen.contains_key(&cluster_of(resource)) {
+                if self.has_news(resource) {
+                    others.push((key, resource, Schedule { at_rest: None, ..schedule }));
+                    continue;
+                }
+                schedule.due = now.tick + limits.resync_every;
+            }
+            self.schedule.insert(key.clone(), schedule);
         }
         let looks = others.into_iter().map(|(key, resource, mut schedule)| {
-            let cluster = crate::platform::cluster_of(resource);
+            let cluster = cluster_of(resource);
             let (this, all, told) = (&*self, &all, seen.get(&cluster));
             async move {
                 let seen = told.map(|it| it.borrow().clone());
@@ -185,6 +200,28 @@ impl Reconciler {
         let due = self.schedule.values().map(|it| it.due.saturating_sub(now.tick)).min();
         pass.next = due.unwrap_or(limits.resync_every).min(limits.resync_every);
         pass
+    }
+
+    /// Asks how these Clusters are, and what has changed there.
+    async fn see(
+        &mut self,
+        clusters: BTreeSet<Key>,
+        all: &Resources,
+        now: Now,
+    ) -> BTreeMap<Key, RefCell<Seen>> {
+        let mut seen = BTreeMap::new();
+        for cluster in clusters {
+            let (state, admin) = cluster::see(&cluster, all, self.platform.as_ref()).await;
+            self.news.entry(cluster.clone()).or_default().hear(admin.as_deref(), now).await;
+            seen.insert(cluster, RefCell::new((state, admin)));
+        }
+        seen
+    }
+
+    /// Whether what a resource is about may have changed, by what its brokers have said last.
+    fn has_news(&self, resource: &Resource) -> bool {
+        let Resource::Topic(topic) = resource else { return true };
+        self.news.get(&cluster_of(resource)).is_none_or(|news| news.is_about(&topic.topic_name()))
     }
 
     fn note(&mut self, key: &Key, mut schedule: Schedule, look: &Look, now: Now, pass: &mut Pass) {
@@ -232,7 +269,13 @@ impl Reconciler {
         };
         match resource.as_ref() {
             Resource::Cluster(it) => self.look_at_cluster(it, schedule, now).await,
-            Resource::Topic(it) => self.look_at_topic(it, all, seen(), schedule, now).await,
+            Resource::Topic(it) => {
+                let look = self.look_at_topic(it, all, seen(), schedule, now).await;
+                // After news it is looked at once more: the broker that has answered may not have had them yet.
+                schedule.at_rest =
+                    (look.is_idle && !self.has_news(resource)).then(|| Rc::clone(resource));
+                look
+            }
             Resource::ConsumerGroup(it) => self.look_at_group(it, seen(), schedule, now).await,
         }
     }
@@ -244,7 +287,12 @@ impl Reconciler {
         let plan = cluster::plan(cluster, &seen, now);
         let outcome = cluster::apply(cluster, &plan, platform).await;
         if outcome.done.contains(&cluster::Step::Release) {
-            return Look { next: Next::Settled, steps: outcome.done.len(), written: false };
+            return Look {
+                next: Next::Settled,
+                steps: outcome.done.len(),
+                written: false,
+                is_idle: false,
+            };
         }
         if !outcome.done.is_empty() {
             seen = cluster::observe(cluster, platform).await;
@@ -252,7 +300,10 @@ impl Reconciler {
         let status = cluster::status(cluster, &seen, &plan, &outcome, now);
         let is_ready = |it: &Running| status.ready_replicas >= it.awaited() && it.count > 0;
         let ready = seen.running.as_ref().is_some_and(is_ready);
-        let next = if outcome.failure.is_some() {
+        let is_told = cluster.status.as_ref() == Some(&status);
+        // Pods may wait for a machine for days, and the platform tells when they have one.
+        let is_nobody_there = is_told && outcome.done.is_empty() && platform.admin(&key).is_err();
+        let next = if outcome.failure.is_some() || is_nobody_there {
             Next::Retry
         } else if (ready && plan.progress.is_none()) || cluster.spec.paused {
             Next::Settled
@@ -260,14 +311,14 @@ impl Reconciler {
             Next::Soon
         };
         let mut written = false;
-        if cluster.status.as_ref() != Some(&status) {
+        if !is_told {
             let old = cluster.status.as_ref().map(|it| it.conditions.as_slice());
             self.tell(&key, old.unwrap_or_default(), &status.conditions);
             let mut new = cluster.clone();
             new.status = Some(status);
             written = self.write(Resource::Cluster(Box::new(new)), schedule, now).await;
         }
-        Look { next, steps: outcome.done.len(), written }
+        Look { next, steps: outcome.done.len(), written, is_idle: false }
     }
 
     async fn look_at_topic(
@@ -285,7 +336,12 @@ impl Reconciler {
         let plan = topic::plan(topic, &seen);
         let outcome = topic::apply(topic, &plan, admin.as_deref(), self.platform.as_ref()).await;
         if outcome.done.contains(&topic::Step::Release) {
-            return Look { next: Next::Settled, steps: outcome.done.len(), written: false };
+            return Look {
+                next: Next::Settled,
+                steps: outcome.done.len(),
+                written: false,
+                is_idle: false,
+            };
         }
         if !outcome.done.is_empty() {
             match topic::observe(topic, cluster, claimed_by, admin).await {
@@ -301,7 +357,9 @@ impl Reconciler {
             (None, ClusterSeen::Ready { .. }) => Next::Settled,
         };
         let mut written = false;
-        if topic.status.as_ref() != Some(&status) {
+        let is_told = topic.status.as_ref() == Some(&status);
+        let is_idle = is_told && next == Next::Settled && plan == topic::Plan::default();
+        if !is_told {
             let key = crds::resource::key(Kind::Topic, &topic.metadata);
             let old = topic.status.as_ref().map(|it| it.conditions.as_slice());
             self.tell(&key, old.unwrap_or_default(), &status.conditions);
@@ -309,7 +367,7 @@ impl Reconciler {
             new.status = Some(status);
             written = self.write(Resource::Topic(Box::new(new)), schedule, now).await;
         }
-        Look { next, steps: outcome.done.len(), written }
+        Look { next, steps: outcome.done.len(), written, is_idle }
     }
 
     async fn look_at_group(
@@ -326,7 +384,12 @@ impl Reconciler {
         let plan = consumer_group::plan(group, &seen, now);
         let outcome = consumer_group::apply(group, &plan, admin.as_deref(), platform).await;
         if outcome.done.contains(&consumer_group::Step::Release) {
-            return Look { next: Next::Settled, steps: outcome.done.len(), written: false };
+            return Look {
+                next: Next::Settled,
+                steps: outcome.done.len(),
+                written: false,
+                is_idle: false,
+            };
         }
         if !outcome.done.is_empty() {
             // What the steps did is in the journal: the next pass finds it there.
@@ -367,7 +430,7 @@ impl Reconciler {
             new.status = Some(status);
             written = self.write(Resource::ConsumerGroup(Box::new(new)), schedule, now).await;
         }
-        Look { next, steps: outcome.done.len(), written }
+        Look { next, steps: outcome.done.len(), written, is_idle: false }
     }
 
     async fn write(&self, resource: Resource, schedule: &mut Schedule, now: Now) -> bool {
@@ -401,7 +464,7 @@ impl Reconciler {
 }
 
 impl Look {
-    const RETRY: Self = Self { next: Next::Retry, steps: 0, written: false };
+    const RETRY: Self = Self { next: Next::Retry, steps: 0, written: false, is_idle: false };
 }
 
 /// Whether the next pass will do what this one could not: create a topic that was seen to be gone,

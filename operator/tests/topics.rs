@@ -455,3 +455,34 @@ mod convergence {
         }
     }
 }
+
+#[test]
+fn topics_at_rest_are_looked_at_only_for_a_reason() {
+    const SPEC: &str = "partitions: 3, config: {segment.bytes: \"1048576\"}";
+    let place = place(SPEC);
+    (1..10).for_each(|number| place.apply(&topic(&format!("other-{number}"), SPEC)));
+    let (mut now, mut reconciler) = (settle(&place, 0), Reconciler::new(place.clone()));
+    // How many of the ten are looked at in the next passes, the first of which comes so late.
+    let mut looks = |seconds| {
+        [seconds, 5, 5, 5].map(|seconds| {
+            now += seconds;
+            run(reconciler.reconcile_due(at(now))).looked_at - 1
+        })
+    };
+    assert_eq!(looks(5), [10, 10, 0, 0]);
+
+    let declared = broker_topic(&place, "orders").expect("it is there");
+    put(&place, "orders", ModelTopic { config: BTreeMap::new(), ..declared.clone() });
+    assert_eq!(looks(5), [1, 1, 1, 0], "somebody has changed one");
+    assert_eq!(broker_topic(&place, "orders"), Some(declared));
+
+    place.apply(&topic("orders", &SPEC.replace('3', "4")));
+    assert_eq!(looks(5), [1, 1, 1, 0], "its resource is another one");
+    assert_eq!(looks(600), [10, 10, 0, 0], "nobody is trusted for ever");
+
+    place.model.silent_from.set(Some(0));
+    assert_eq!(looks(5), [10; 4], "brokers do not answer");
+    assert!(place.topic_ready("orders").ends_with("ClusterNotReady"));
+    place.model.silent_from.set(None);
+    assert_eq!(looks(30), [10, 10, 0, 0]);
+}

@@ -10,7 +10,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 pub use client::admin::{
-    BrokerStanding, DrainMode, HarmFacts, HarmKind, LeaseFacts, RestartVerdict,
+    BrokerStanding, ChangedTopics, DrainMode, HarmFacts, HarmKind, LeaseFacts, RestartVerdict,
 };
 
 pub mod leaving;
@@ -83,6 +83,9 @@ pub trait Admin {
 
     /// Refused with [`Refusal::InvalidConfig`] if brokers would not start with these settings. Nothing is set.
     fn check_settings(&self, settings: BTreeMap<String, String>) -> Asked<'_, ()>;
+
+    /// Which topics have changed since a version of the metadata; since 0, all have.
+    fn changed_topics(&self, since: i64) -> Asked<'_, ChangedTopics>;
 
     /// The topics among `names` that exist.
     fn describe_topics(&self, names: BTreeSet<String>) -> Asked<'_, BTreeMap<String, TopicFacts>>;

@@ -12,8 +12,9 @@ use client::admin::{
 use crds::consumer_group::GroupState;
 
 use super::{
-    Admin, AdminError, Asked, ClusterFacts, GroupFacts, GroupReset, HOLDER, NewTopic, OffsetAt,
-    Partition, Refusal, ResetDone, RestartVerdict, Setting, Standing, TopicFacts,
+    Admin, AdminError, Asked, ChangedTopics, ClusterFacts, GroupFacts, GroupReset, HOLDER,
+    NewTopic, OffsetAt, Partition, Refusal, ResetDone, RestartVerdict, Setting, Standing,
+    TopicFacts,
 };
 
 /// How long the operator's disruption lease lasts after it was heard of: another one that takes over goes on with it.
@@ -200,6 +201,10 @@ impl Admin for client::Admin {
                 Some(problem) => Err(AdminError::refused(Refusal::InvalidConfig, told(problem))),
             }
         })
+    }
+
+    fn changed_topics(&self, since: i64) -> Asked<'_, ChangedTopics> {
+        Box::pin(async move { client::Admin::changed_topics(self, since).await.map_err(refused) })
     }
 
     fn describe_topics(&self, names: BTreeSet<String>) -> Asked<'_, BTreeMap<String, TopicFacts>> {

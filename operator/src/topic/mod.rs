@@ -1,6 +1,7 @@
 //! The Topic: creates, grows, corrects, refuses and deletes one Kafka topic.
 //!
 //! ```text
+//! news.rs     whether there is a reason to look at it again
 //! observe.rs  the topic, its settings, its cluster, who else wants it → Observed
 //! plan.rs     plan(&Topic, &Observed) → Plan { steps, refusals }     pure
 //! apply.rs    steps, one by one, through kafka::Admin → Outcome
@@ -16,12 +17,14 @@ use crate::cluster::ClusterSeen;
 use crate::kafka::{AdminError, NewTopic, Setting, TopicFacts};
 
 mod apply;
+mod news;
 mod observe;
 mod plan;
 mod settings;
 mod status;
 
 pub use apply::apply;
+pub(crate) use news::News;
 pub use observe::{claimed_by, observe};
 pub use plan::plan;
 pub use settings::settings;

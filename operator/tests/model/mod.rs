@@ -16,8 +16,8 @@ use crds::cluster::ListenerStatus;
 use crds::consumer_group::GroupState;
 use crds::{Cluster, Key, Kind, Resource};
 use operator::kafka::{
-    Admin, AdminError, Asked, ClusterFacts, GroupFacts, GroupReset, NewTopic, OffsetAt, Partition,
-    Refusal, ResetDone, RestartVerdict, Setting, Standing, TopicFacts,
+    Admin, AdminError, Asked, ChangedTopics, ClusterFacts, GroupFacts, GroupReset, NewTopic,
+    OffsetAt, Partition, Refusal, ResetDone, RestartVerdict, Setting, Standing, TopicFacts,
 };
 use operator::platform::{Event, Limits, Platform, PlatformError, Resources, Running, Working};
 use operator::{Now, Reconciler};
@@ -52,6 +52,8 @@ pub(crate) struct State {
     pub(crate) groups: BTreeMap<String, ModelGroup>,
     pub(crate) created: usize,
     pub(crate) deleted: Vec<String>,
+    /// The topics as they were whenever somebody asked what had changed: version 1, 2, …
+    versions: Vec<BTreeMap<String, ModelTopic>>,
 }
 
 /// What goes wrong at one call.
@@ -176,6 +178,18 @@ impl Admin for Model {
 
     fn check_settings(&self, _: BTreeMap<String, String>) -> Asked<'_, ()> {
         self.call(|_| Ok(()))
+    }
+
+    fn changed_topics(&self, since: i64) -> Asked<'_, ChangedTopics> {
+        self.call(|state| {
+            let before = usize::try_from(since - 1).ok().map(|at| &state.versions[at]);
+            let names = before.map(|before| {
+                let all = before.keys().chain(state.topics.keys());
+                all.filter(|it| before.get(*it) != state.topics.get(*it)).cloned().collect()
+            });
+            state.versions.push(state.topics.clone());
+            Ok(ChangedTopics { version: state.versions.len() as i64, names })
+        })
     }
 
     fn describe_topics(&self, names: BTreeSet<String>) -> Asked<'_, BTreeMap<String, TopicFacts>> {

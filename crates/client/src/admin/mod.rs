@@ -28,7 +28,7 @@ pub use offsets::{Committed, FoundOffset, OffsetAt};
 pub use quorum::QuorumFacts;
 pub use replicas::{PerPartition, ReplicaMove};
 pub use tiers::VerifiedSegment;
-pub use topics::{CreatedTopic, NewTopic};
+pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use upkeep::{
     BalancePlan, BrokerStanding, ConfigProblem, DrainMode, HarmFacts, HarmKind, LeaseFacts,
     PlannedChange, PlannedShare, RestartVerdict,

@@ -1,6 +1,6 @@
 //! Topics: create, delete, grow; delete their oldest records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wire::create_partitions::request::CreatePartitionsTopic;
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
@@ -8,7 +8,7 @@ use wire::delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::delete_topics::request::DeleteTopicState;
 use wire::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ErrorCode, Str, Uuid,
+    ErrorCode, Str, Uuid, WatchMetadataRequest,
 };
 
 use super::Admin;
@@ -18,6 +18,16 @@ use crate::metadata::ClusterMetadata;
 
 /// The first version of DeleteTopics that names topics by their id.
 const DELETE_BY_ID: i16 = 6;
+
+/// Which topics are not as they were.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangedTopics {
+    /// Up to which version of the metadata this tells.
+    pub version: i64,
+    /// Those with other partitions or settings. `None` if it may be any: brokers or their settings have changed, a topic
+    /// was deleted, or it is too long ago.
+    pub names: Option<BTreeSet<String>>,
+}
 
 /// A topic to be created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +54,23 @@ pub struct CreatedTopic {
 }
 
 impl Admin {
+    /// What has changed since a version of the metadata; since 0, anything has. Asked once, of an internal listener.
+    ///
+    /// # Errors
+    /// When that is not answered.
+    pub async fn changed_topics(&self, since: i64) -> Result<ChangedTopics, Error> {
+        const TOPIC: i8 = 2;
+        let body = WatchMetadataRequest { version: since, max_wait_ms: 0, ..Default::default() };
+        let answer = self.cluster.ask_any(&body).await?;
+        Error::check(answer.error_code, || "the metadata".to_owned(), None)?;
+        let names = answer
+            .changed
+            .iter()
+            .map(|it| (it.r#type == TOPIC && !it.name.is_empty()).then(|| it.name.to_string()));
+        let names = if answer.is_whole { None } else { names.collect() };
+        Ok(ChangedTopics { version: answer.version, names })
+    }
+
     /// All topics, or those of `names` that exist.
     ///
     /// # Errors

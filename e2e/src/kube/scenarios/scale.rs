@@ -50,6 +50,10 @@ const OPERATOR_BYTES_AT_MOST: u64 = 256 << 20;
 const GIVEN_UP: Duration = Duration::from_secs(120);
 /// How long an operator with nothing to do is watched.
 const QUIET: Duration = Duration::from_secs(60);
+/// How much of it that may work: a twentieth.
+const QUIET_CPU_S: f64 = 3.0;
+/// Before, it looks once more at what has changed last.
+const LAST_LOOKS: Duration = Duration::from_secs(20);
 const CLUSTERS: usize = 100;
 const REQUESTS: &str = "klamm_operator_api_requests_total";
 
@@ -99,7 +103,11 @@ fn hundred_clusters(stage: &mut Stage<'_>) -> Result<()> {
     stage.figure("applied_s", applied.as_secs_f64());
     is_quiet(stage, &holder)?;
     has_taken_at_most(stage, OPERATOR_BYTES)?;
-    delete_all(stage, "clusters")
+    delete_all(stage, "clusters")?;
+    let pods = format!("/api/v1/namespaces/{}/pods?limit=1", stage.namespace());
+    until_each(Duration::from_secs(2), "their pods are gone", GIVEN_UP, || {
+        Ok(items(stage, &pods)?.is_empty().then_some(()))
+    })
 }
 
 /// Declares a Cluster, and so many thousands of topics; gives how long it takes until these are ready.
@@ -138,14 +146,23 @@ fn fresh_operator(stage: &Stage<'_>) -> Result<String> {
 /// Tells how many requests the operator has made, and what it does in the next minute, in which it may write nothing.
 fn is_quiet(stage: &mut Stage<'_>, holder: &str) -> Result<()> {
     let told = |series| stage.metric(OPERATOR, holder, series);
-    let so_far = || anyhow::Ok((told(REQUESTS)?, told("klamm_operator_cpu_seconds_total")?));
+    let so_far = || {
+        let asked = told("klamm_operator_broker_request_duration_seconds_count").unwrap_or(0.0);
+        anyhow::Ok((told(REQUESTS)?, asked, told("klamm_operator_cpu_seconds_total")?))
+    };
     let wrote = writes(stage)?.len();
-    let (requests, cpu_s) = so_far()?;
+    std::thread::sleep(LAST_LOOKS);
+    let (requests, asked, cpu_s) = so_far()?;
     std::thread::sleep(QUIET);
-    let (more_requests, more_cpu_s) = so_far()?;
+    let (more_requests, more_asked, more_cpu_s) = so_far()?;
+    let restarts = "-o=jsonpath={.status.containerStatuses[0].restartCount}";
+    let restarts = stage.site().kubectl(&["-n", OPERATOR, "get", "pod", holder, restarts])?;
+    ensure!(restarts == "0", "the operator was restarted {restarts} times");
     stage.figure("requests", requests);
     stage.figure("quiet_requests", more_requests - requests);
+    stage.figure("quiet_broker_requests", more_asked - asked);
     stage.figure("quiet_cpu_s", more_cpu_s - cpu_s);
+    ensure!(more_cpu_s - cpu_s <= QUIET_CPU_S, "it is busy with nothing");
     let more = writes(stage)?.split_off(wrote);
     ensure!(more.is_empty(), "it has written {} times more, first {:?}", more.len(), more.first());
     Ok(())

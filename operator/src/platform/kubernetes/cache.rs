@@ -249,8 +249,13 @@ impl Cache {
 
     /// The objects of this kind that belong to a Cluster, by name.
     pub(super) fn of_cluster(&self, watched: Watched, cluster: &Key) -> Vec<Rc<Value>> {
-        let all = self.objects.get(&watched).into_iter().flat_map(BTreeMap::values);
-        all.filter(|it| cluster_of_object(it).as_ref() == Some(cluster)).cloned().collect()
+        // Each look at each Cluster comes here a dozen times: nothing is allocated for the objects of others.
+        let all = self.objects.get(&watched).into_iter().flatten();
+        let near =
+            all.filter(|((namespace, _), _)| *namespace == cluster.namespace).map(|(_, it)| it);
+        near.filter(|it| it["metadata"]["labels"][render::CLUSTER_LABEL] == cluster.name)
+            .cloned()
+            .collect()
     }
 
     /// What the Cluster owns and is not rendered any more.
