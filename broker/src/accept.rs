@@ -160,6 +160,7 @@ async fn serve_on(shard: Rc<Shard>, listener: Arc<str>, incoming: Box<dyn Incomi
         peer,
         heartbeats_of: Cell::new(None),
         client: OnceCell::new(),
+        old_client: OnceCell::new(),
         awaited: RefCell::default(),
     });
     let end = serve(accepted, &*shared.world.clock, |frame| api::start(&context, frame)).await;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use config::{Restore, Settings};
 use engine::BrokerId;
 use storage::{LogDir, OpenError};
+use tokio::sync::mpsc;
 use wire::Uuid;
 use world::bucket::BucketError;
 use world::clock::LocalFuture;
@@ -33,6 +34,7 @@ use crate::quorum::{Identity, Leadership, OpenQuorumError, Quorum};
 use crate::shard::{Shard, Started, Waiting, load_shards, start_shards};
 use crate::shared::{Hindrance, Parts, Shared};
 use crate::tier::Tiers;
+use crate::trace::{SPANS_MAX, Span};
 use crate::{admin_http, proof, replication, tier};
 
 /// How often it is looked whether a start has come further: it is rare, and a log of groups takes milliseconds to read.
@@ -352,6 +354,14 @@ async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
 }
 
 impl Running {
+    /// The requests that are slow, fail or are sampled from now on; those for which there is no room are dropped. Only the
+    /// first who asks gets any.
+    pub fn spans(&self) -> mpsc::Receiver<Span> {
+        let (collector, spans) = mpsc::channel(SPANS_MAX);
+        self.shared.collector.get_or_init(|| collector);
+        spans
+    }
+
     /// Completes when clients are served, or the broker's disk has failed.
     pub fn served(&self) -> LocalFuture<()> {
         let shared = Arc::clone(&self.shared);

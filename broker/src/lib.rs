@@ -28,8 +28,10 @@ mod replication;
 mod shard;
 mod shared;
 mod tier;
+mod trace;
 
 pub use broker::{Broker, Running, StartError};
 pub use data_dir::DataDirError;
 pub use metrics::metrics;
 pub use quorum::{Found, RecoverError, Recovery};
+pub use trace::{Outcome, Span};

@@ -20,6 +20,8 @@ mod facts;
 mod failure;
 mod kubectl;
 mod logging;
+#[cfg(feature = "otlp")]
+mod otlp;
 mod output;
 mod screen;
 mod session;

@@ -15,6 +15,8 @@ use world::{Bucket, Dice, World};
 
 use crate::args::Connect;
 use crate::failure::Failure;
+#[cfg(feature = "otlp")]
+use crate::otlp::export;
 
 /// How long a question is put again by who only looks.
 const OBSERVE_FOR: Duration = Duration::from_secs(1);
@@ -38,8 +40,7 @@ pub(crate) async fn start_broker(
     machine: &World,
     settings: Settings,
 ) -> Result<Running, StartError> {
-    let (world, bucket) = surroundings(machine, &settings).await?;
-    Broker::start(world, settings, bucket).await
+    begin(machine, settings, Broker::start).await
 }
 
 /// As [`start_broker`], for who may want it to stop before it serves ([`Broker::enter`]).
@@ -47,15 +48,15 @@ pub(crate) async fn enter_broker(
     machine: &World,
     settings: Settings,
 ) -> Result<Running, StartError> {
-    let (world, bucket) = surroundings(machine, &settings).await?;
-    Broker::enter(world, settings, bucket).await
+    begin(machine, settings, Broker::enter).await
 }
 
-/// The machine as a broker with these settings sees it, and its bucket.
-async fn surroundings(
+/// Has a broker `start` with the disk, the bucket and the collector that its settings name.
+async fn begin<F: Future<Output = Result<Running, StartError>>>(
     machine: &World,
-    settings: &Settings,
-) -> Result<(World, Option<Arc<dyn Bucket>>), StartError> {
+    settings: Settings,
+    start: impl FnOnce(World, Settings, Option<Arc<dyn Bucket>>) -> F,
+) -> Result<Running, StartError> {
     let disk = RealDisk::new((&settings.broker.boot_id_path).into());
     let world = World { disk: Arc::new(disk), ..machine.clone() };
     let bucket = bucket::connect(&settings.broker, &world).await.map_err(StartError::Bucket)?;
@@ -64,7 +65,18 @@ async fn surroundings(
     if let Some(bucket) = bucket.as_ref().filter(|_| may_write) {
         spawn_local(try_bucket(Arc::clone(bucket), Arc::clone(&world.dice)));
     }
-    Ok((world, bucket))
+    let (node, endpoint) = (settings.broker.node_id, settings.broker.trace_endpoint.clone());
+    let running = start(world, settings, bucket).await?;
+    // No broker is missed for the sake of its traces.
+    if let Some(Err(error)) = endpoint.map(|to| export(machine, &running, node, &to)) {
+        tracing::error!(%error, "klamm.trace.endpoint cannot be used");
+    }
+    Ok(running)
+}
+
+#[cfg(not(feature = "otlp"))]
+fn export(_: &World, _: &Running, _: i32, _: &str) -> Result<(), &'static str> {
+    Err("this klamm was built without the feature otlp")
 }
 
 /// Says early what is wrong with a bucket. The broker starts all the same: a person may put it right while it runs.

@@ -201,6 +201,17 @@ pub fn administer(brokers: &str) -> Result<String> {
     cache::run(Command::new(&command[0]).args(&command[1..]).arg(brokers))
 }
 
+/// Starts who takes brokers' traces: it says its `endpoint`, and then each span.
+///
+/// # Errors
+/// When it cannot be built or started.
+pub fn collector() -> Result<Process<serde_json::Value>> {
+    let command = python(&Library::Python.source(), "collector.py")?;
+    Process::start("collector", Command::new(&command[0]).args(&command[1..]), |line| {
+        serde_json::from_str(line).ok()
+    })
+}
+
 fn node(source: &Path) -> Result<Vec<String>> {
     let folder = cache::built("node", source, |folder| {
         let npm = ["ci", "--no-audit", "--no-fund", "--loglevel=error"];

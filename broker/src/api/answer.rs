@@ -1,31 +1,21 @@
-//! Answers are written here, and counted: how long their requests took, and how they ended.
+//! Answers are written here, counted and traced: how long their requests took, and how they ended.
 
 use std::iter::{empty, once};
-use std::rc::Rc;
 use std::time::Duration;
 
 use wire::{ApiKey, ErrorCode, Response};
 
-use super::context::Context;
+use super::context::Call;
 use super::{CONTROLLER, encode, number};
 use crate::metrics::Failure;
 use crate::net::Reply;
+use crate::trace::{self, Outcome, Span};
 
 /// These take as long as others do, who are to join a group, or to change something: that says nothing of this broker.
 const WAITING_FOR_OTHERS: [ApiKey; 4] =
     [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::FetchMetadata, ApiKey::WatchMetadata];
 
-/// What is needed to answer a request while its handler has the rest.
-pub(crate) struct Ticket {
-    pub(super) context: Rc<Context>,
-    pub(super) key: ApiKey,
-    pub(super) version: i16,
-    pub(super) correlation_id: i32,
-    /// Monotonic time at which it was there as a whole.
-    pub(super) began: Duration,
-}
-
-impl Ticket {
+impl Call {
     /// The answer as the connection sends it. For so long its request `waited` for what is not there yet.
     pub(super) fn answer<R: Response + Codes>(&self, response: &R, waited: Duration) -> Reply {
         let is_not_it = |code: i16| code == number(ErrorCode::NotController);
@@ -39,15 +29,42 @@ impl Ticket {
 
     /// The request is done, with these error codes.
     pub(super) fn count(&self, codes: impl IntoIterator<Item = i16>, waited: Duration) {
-        let shard = &self.context.shard;
-        let requests = &shard.counts().requests;
-        if let Some(failure) = codes.into_iter().filter_map(failure).max() {
+        let requests = &self.shard().counts().requests;
+        let worst = codes.into_iter().filter_map(|code| Some((failure(code)?, code))).max();
+        let mut outcome = Outcome { waited: self.age(), ..Outcome::default() };
+        if let Some((failure, code)) = worst {
             requests.failed(self.key, failure);
+            outcome.error = ErrorCode::from_number(code);
+            outcome.is_failed = failure == Failure::Failed;
         }
         if !WAITING_FOR_OTHERS.contains(&self.key) {
-            let now = shard.shared.world.clock.tick();
-            requests.took(self.key, now.saturating_sub(self.began + waited));
+            (outcome.took, outcome.waited) = (outcome.waited.saturating_sub(waited), waited);
+            requests.took(self.key, outcome.took);
         }
+        self.end(outcome);
+    }
+
+    /// Another broker has answered the request, and counted it.
+    pub(super) fn was_passed_on(&self) {
+        self.end(Outcome { took: self.age(), ..Outcome::default() });
+    }
+
+    fn age(&self) -> Duration {
+        self.shared().world.clock.tick().saturating_sub(self.began)
+    }
+
+    fn end(&self, outcome: Outcome) {
+        self.shard().tracer.end(self.trace, outcome, self.shared().collector.get(), || Span {
+            trace: self.trace,
+            parent_id: self.parent_id,
+            api: self.key,
+            version: self.version,
+            correlation_id: self.correlation_id,
+            client_id: trace::client_id(self.client_id.as_ref()),
+            peer: self.context.peer,
+            began: self.began,
+            outcome,
+        });
     }
 }
 

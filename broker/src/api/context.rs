@@ -9,9 +9,8 @@ use std::time::Duration;
 use config::Listener;
 use engine::metadata::{Broker, Topic};
 use engine::{BrokerId, Now};
-use wire::{ApiKey, Str, Uuid};
+use wire::{ApiKey, Str, TraceContext, Uuid};
 
-use super::answer::Ticket;
 use super::data::produce::Awaited;
 use crate::metadata::State;
 use crate::metrics::Client;
@@ -30,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) heartbeats_of: Cell<Option<BrokerId>>,
     /// What the client runs, once it has said so.
     pub(crate) client: OnceCell<Client>,
+    /// Who it is, once it has asked at an old version.
+    pub(crate) old_client: OnceCell<Client>,
     /// Producers that will begin once their topic is known here.
     pub(crate) awaited: RefCell<Awaited>,
 }
@@ -46,6 +47,10 @@ pub(crate) struct Call {
     pub(crate) client_id: Option<Str>,
     /// Monotonic time at which it was there as a whole.
     pub(crate) began: Duration,
+    /// Its ids, which go with what other brokers are asked on its behalf.
+    pub(crate) trace: TraceContext,
+    /// The span on whose behalf it was asked itself.
+    pub(crate) parent_id: Option<u64>,
 }
 
 impl Call {
@@ -55,17 +60,6 @@ impl Call {
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.context.shard.shared
-    }
-
-    /// To answer it with.
-    pub(crate) fn ticket(&self) -> Ticket {
-        Ticket {
-            context: Rc::clone(&self.context),
-            key: self.key,
-            version: self.version,
-            correlation_id: self.correlation_id,
-            began: self.began,
-        }
     }
 
     /// The newest state of the cluster.

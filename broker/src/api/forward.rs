@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use client::trace;
 use wire::{EnvelopeRequest, EnvelopeResponse, ErrorCode};
 
 use super::context::Call;
@@ -45,8 +46,9 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
                 answered => return answered,
             }
         } else {
-            match call.shard().link.pass_on(&request, PATIENCE).await {
+            match trace::within(call.trace, shard.link.pass_on(&request, PATIENCE)).await {
                 Ok(EnvelopeResponse { error_code: 0, response_data: Some(data), .. }) => {
+                    call.was_passed_on();
                     return framed(&data);
                 }
                 Ok(answer) => match ErrorCode::from_number(answer.error_code) {
@@ -61,6 +63,7 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
         // A controller that stops has handed over: its successor is asked all the same.
         let gives_up = !is_here && call.shared().is_stopping();
         if gives_up || clock.tick() >= deadline {
+            call.count([number(ErrorCode::RequestTimedOut)], Duration::ZERO);
             // The client asks again, here or elsewhere: whether it was done, nobody knows.
             return Reply::Close(format!("the active controller does not answer: {problem}"));
         }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use client::trace;
 use wire::frame::{self, Head, HeadError};
 use wire::{ApiKey, DecodeError, ErrorCode, Reader, Request, Response, Str};
 use world::clock::LocalFuture;
@@ -160,7 +161,7 @@ pub(crate) fn start(context: &Rc<Context>, frame: BytesMut) -> LocalFuture<Reply
         {
             // Whoever operates it asks this first, and nobody else can answer.
             let answer = upkeep::describe_brokers::hindered(&why);
-            let encoded = call.ticket().answer(&answer, Duration::ZERO);
+            let encoded = call.answer(&answer, Duration::ZERO);
             return Box::pin(std::future::ready(encoded));
         }
         if !is_between_brokers && key != ApiKey::ApiVersions && !shared.is_serving() {
@@ -201,10 +202,13 @@ fn start_with(
         Ok(read) => read,
         Err(error) => return refuse(format!("cannot read the request's header: {error}")),
     };
-    let Head { key, version, correlation_id, client_id } = head;
+    let Head { key, version, correlation_id, client_id, trace: said } = head;
+    // What was in an Envelope is part of that. No client has a say in what is traced.
+    let parent = trace::current().or_else(|| said.filter(|_| is_internal(context)));
+    let (trace, parent_id) = (context.shard.tracer.begin(parent), parent.map(|it| it.span_id));
     let began = context.shard.shared.world.clock.tick();
     let context = Rc::clone(context);
-    let call = Call { context, key, version, correlation_id, client_id, began };
+    let call = Call { context, key, version, correlation_id, client_id, began, trace, parent_id };
     call.shard().counts().requests.asked(key);
     if !versions(key).contains(&version) {
         if key == ApiKey::ApiVersions {
@@ -213,7 +217,19 @@ fn start_with(
         }
         return reject(&call, format!("version {version} of {} is not served", key.name()));
     }
+    if is_old(key, version) {
+        call.context.old_client.get_or_init(|| {
+            let id = call.client_id.as_deref().unwrap_or_default();
+            call.shared().metrics.old_clients.enter(id, &format!("{} v{version}", key.name()))
+        });
+    }
     dispatch(call, key, Body { frame, at })
+}
+
+/// Whether records are written or read as before Kafka 2.1, which brought zstd (KIP-110) and leader epochs for consumers
+/// (KIP-320), and is the oldest that Kafka 4 promises to serve (KIP-896).
+fn is_old(key: ApiKey, version: i16) -> bool {
+    matches!((key, version), (ApiKey::Produce, ..7) | (ApiKey::Fetch, ..10))
 }
 
 /// Reads the header off a copy of the frame's first bytes: the frame must stay the only owner of its
@@ -268,8 +284,8 @@ where
     let request = R::decode(&mut Reader::new(bytes.split_off(body.at)), call.version);
     match request {
         Ok(request) => {
-            let (ticket, answer) = (call.ticket(), handle(call, request));
-            Box::pin(async move { ticket.answer(&answer.await, Duration::ZERO) })
+            let answer = trace::within(call.trace, handle(call.clone(), request));
+            Box::pin(async move { call.answer(&answer.await, Duration::ZERO) })
         }
         Err(error) => reject(&call, format!("cannot read {} v{}: {error}", R::NAME, call.version)),
     }

@@ -1,5 +1,5 @@
-//! What clients run, as they say themselves (KIP-511): how many connections each software has, by version. There is
-//! room for so many; the rest are counted together.
+//! How many connections clients have, by a name and a version that they have told. There is room for so many; the rest
+//! are counted together.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use super::topics::OTHERS;
 /// So many are told apart.
 const SOFTWARE_MAX: usize = 100;
 /// Whose name or version is longer is one of the others.
-const TEXT_MAX: usize = 64;
+const TEXT_MAX: usize = 255;
 /// What Kafka calls a client that does not say it.
 const UNKNOWN: &str = "unknown";
 
@@ -40,9 +40,14 @@ impl Clients {
         Client { all: Arc::clone(&self.0), counted_as }
     }
 
+    /// The connections of those who have.
+    pub(super) fn entered(&self) -> Connections {
+        locked(&self.0).clone()
+    }
+
     /// All connections that are `open`, by what their clients run.
     pub(super) fn of(&self, open: usize) -> Connections {
-        let mut all = locked(&self.0).clone();
+        let mut all = self.entered();
         let silent = open.saturating_sub(all.values().sum());
         if silent > 0 {
             *all.entry(software(UNKNOWN, UNKNOWN)).or_default() += silent;
@@ -80,7 +85,7 @@ mod tests {
     fn clients_beyond_the_bound_are_counted_together() {
         let clients = Clients::default();
         let first = clients.enter("java", "4.4.0");
-        let _long = clients.enter(&"x".repeat(65), "1");
+        let _long = clients.enter(&"x".repeat(TEXT_MAX + 1), "1");
         let many: Vec<Client> =
             (0..1000).map(|version| clients.enter("java", &version.to_string())).collect();
         let told = clients.of(1010);

@@ -1,6 +1,6 @@
 //! How far the groups are behind that this broker coordinates. It knows what they have committed. Where logs end, and
-//! when the first record was written that is yet to be read, it asks their leaders: in the background, while somebody
-//! scrapes.
+//! when the first record was written that is yet to be read, it asks their leaders: in the background, when [`Rhythm`]
+//! says so.
 //!
 //! What is counted, and what is not, [`engine::group::Lag`] says.
 
@@ -17,13 +17,10 @@ use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::list_timestamps::request::{ListTimestampsPartition, ListTimestampsTopic};
 use wire::{ListOffsetsRequest, ListTimestampsRequest, Str};
 
+use super::rhythm::Rhythm;
 use super::topics::OTHERS;
 use crate::shared::Shared;
 
-/// Leaders are asked again after this time.
-const INTERVAL: Duration = Duration::from_secs(10);
-/// Nobody scrapes any more who has not for so long.
-const SCRAPED_MAX: Duration = Duration::from_secs(300);
 /// What is older is not told.
 const AGE_MAX: Duration = Duration::from_secs(120);
 /// So many committed offsets are looked at. Groups beyond have no lag.
@@ -47,7 +44,7 @@ pub(crate) struct Groups {
 
 #[derive(Default)]
 struct Last {
-    scraped_at: Option<Duration>,
+    rhythm: Rhythm,
     found: Option<(Duration, Arc<Found>)>,
 }
 
@@ -73,14 +70,10 @@ impl Groups {
     /// What is known, for a scrape. It will be fresh from now on.
     pub(super) fn look(&self, now: Duration) -> Option<Arc<Found>> {
         let mut last = self.last();
-        last.scraped_at = Some(now);
+        last.rhythm.scraped(now);
         self.wanted.notify_one();
         let (at, found) = last.found.as_ref()?;
         (now.saturating_sub(*at) <= AGE_MAX).then(|| Arc::clone(found))
-    }
-
-    fn is_wanted(&self, now: Duration) -> bool {
-        self.last().scraped_at.is_some_and(|at| now.saturating_sub(at) <= SCRAPED_MAX)
     }
 
     fn last(&self) -> MutexGuard<'_, Last> {
@@ -93,12 +86,16 @@ impl Groups {
 pub(crate) async fn follow_groups(shared: Arc<Shared>) {
     let (groups, clock) = (&shared.metrics.groups, &shared.world.clock);
     loop {
-        while !groups.is_wanted(clock.tick()) {
-            groups.wanted.notified().await;
+        let due = groups.last().rhythm.due(clock.tick());
+        tokio::select! {
+            biased;
+            () = clock.sleep_until(due.unwrap_or_default()), if due.is_some() => {}
+            () = groups.wanted.notified() => continue,
         }
-        let found = find(&shared).await;
-        groups.last().found = Some((clock.tick(), Arc::new(found)));
-        clock.sleep(INTERVAL).await;
+        let began = clock.tick();
+        let found = Arc::new(find(&shared).await);
+        let (mut last, now) = (groups.last(), clock.tick());
+        (last.rhythm.asked, last.found) = (Some(began..now), Some((now, found)));
     }
 }
 
@@ -339,12 +336,9 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_asked_when_nobody_scrapes() {
+    fn what_was_found_long_ago_is_not_told() {
         let (groups, second) = (Groups::default(), Duration::from_secs(1));
-        assert!(!groups.is_wanted(second));
         assert_eq!(groups.look(second), None);
-        assert!(groups.is_wanted(second + SCRAPED_MAX));
-        assert!(!groups.is_wanted(2 * second + SCRAPED_MAX));
         groups.last().found = Some((second, Arc::default()));
         assert!(groups.look(second + AGE_MAX).is_some());
         assert_eq!(groups.look(2 * second + AGE_MAX), None, "that was long ago");

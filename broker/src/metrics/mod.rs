@@ -13,6 +13,7 @@ mod clients;
 mod counts;
 mod flushes;
 mod groups;
+mod rhythm;
 mod rows;
 mod scrape;
 mod survey;
@@ -36,7 +37,10 @@ use self::topics::Topics;
 pub(crate) struct Metrics {
     shards: Vec<Counts>,
     pub(crate) topics: Topics,
+    /// By name and version of their software.
     pub(crate) clients: Clients,
+    /// By their ids and what they have asked.
+    pub(crate) old_clients: Clients,
     groups: Groups,
     pub(crate) flushes: Flushes,
     pub(crate) compaction: Compaction,
@@ -63,6 +67,7 @@ impl Metrics {
             shards: (0..shards).map(|_| Counts::new(topics_max + 1)).collect(),
             topics: Topics::new(topics_max),
             clients: Clients::default(),
+            old_clients: Clients::default(),
             groups: Groups::default(),
             flushes: Flushes::default(),
             compaction: Compaction::default(),

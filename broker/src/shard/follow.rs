@@ -75,6 +75,7 @@ impl Shard {
     /// are news of a few, and there may be thousands.
     fn reconfigure(self: &Rc<Self>, state: &State, last: &State) {
         self.shared.storage.limit_to(state.settings.broker.storage_limit_bytes);
+        self.tracer.obey(&state.settings.broker);
         let mut last_topic = LastTopic::default();
         let mut settings = |id| self.shared.settings_of_next(state, id, &mut last_topic);
         // All topics obey it, beside their own settings.

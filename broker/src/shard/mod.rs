@@ -50,6 +50,7 @@ use crate::partition::{
 use crate::replication::Replication;
 use crate::shared::Shared;
 use crate::tier::Tending;
+use crate::trace::Tracer;
 
 /// So many partitions are written before the shard does something else: the first write of each makes a folder
 /// and files, a tenth of a millisecond or more.
@@ -105,6 +106,7 @@ pub(crate) struct Shard {
     pub(crate) replication: Replication,
     /// The way to the active controller.
     pub(crate) link: Link,
+    pub(crate) tracer: Tracer,
     /// Where all connections of this shard read into.
     pub(crate) scratch: Rc<RefCell<Vec<u8>>>,
     partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
@@ -141,6 +143,7 @@ impl Shard {
             coordinator: Coordinator::new(),
             replication: Replication::default(),
             link: Link::new(&shared),
+            tracer: Tracer::new(&*shared.world.dice, &shared.state().settings.broker),
             scratch: Rc::new(RefCell::new(vec![0; crate::net::SCRATCH_BYTES])),
             partitions: RefCell::default(),
             offline: RefCell::default(),

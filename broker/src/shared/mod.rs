@@ -21,7 +21,7 @@ use bytes::BytesMut;
 use engine::metadata::LeaseClock;
 use engine::{BrokerId, Now, TopicId, TopicPartition};
 use storage::ReadError;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use wire::record::Header;
 use wire::{AllocateProducerIdsRequest, Uuid};
 use world::{World, watch};
@@ -49,6 +49,7 @@ use crate::proof;
 use crate::quorum::{Leadership, QuorumRef};
 use crate::shard::{Shard, ShardRef};
 use crate::tier::Tiers;
+use crate::trace::Span;
 
 /// What every shard and the control thread share.
 pub(crate) struct Shared {
@@ -67,6 +68,8 @@ pub(crate) struct Shared {
     /// For what members have brought to the groups that are coordinated here.
     pub(crate) group_members: Allowance,
     pub(crate) metrics: Metrics,
+    /// Who takes spans, if anybody does.
+    pub(crate) collector: OnceLock<mpsc::Sender<Span>>,
     pub(crate) damage: Damage,
     pub(crate) storage: StorageUse,
     /// The bucket, for old segments.
@@ -181,6 +184,7 @@ impl Shared {
             answers: Allowance::new(answer_budget(broker, &*world.disk)),
             group_members: Allowance::new(member_budget(broker, &*world.disk)),
             metrics: Metrics::new(shard_count, broker, &*world.clock),
+            collector: OnceLock::new(),
             damage: Damage::default(),
             storage: StorageUse::default(),
             tiers,

@@ -28,6 +28,8 @@ pub(crate) struct Peer {
     pub(crate) cluster_id: String,
     /// The port that the broker listens on.
     pub(crate) port: u16,
+    /// What a collector would get.
+    pub(crate) spans: tokio::sync::mpsc::Receiver<broker::Span>,
 }
 
 /// Runs `test` against a broker of its own.
@@ -61,7 +63,8 @@ pub(crate) fn with_settings(more: &[(&str, &str)], test: impl AsyncFnOnce(&mut P
         let port = running.addresses()[0].1.port();
         let stream = world.net.connect("127.0.0.1", port).await.expect("it listens");
         let cluster_id = running.cluster_id().to_owned();
-        let mut peer = Peer { stream, next_correlation: 7, cluster_id, port };
+        let mut peer =
+            Peer { stream, next_correlation: 7, cluster_id, port, spans: running.spans() };
         test(&mut peer).await;
         drop(peer);
         running.stop().await.expect("it stops cleanly");

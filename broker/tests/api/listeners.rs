@@ -94,3 +94,16 @@ fn frames_that_clients_announce_and_do_not_send_hold_up_no_broker() {
         assert_eq!(in_time, Ok(true));
     });
 }
+
+#[test]
+fn no_client_has_a_say_in_what_is_traced() {
+    let settings = [("inter.broker.listener.name", "BROKERS"), ("klamm.trace.sample.every", "0")];
+    with_listeners(["CLIENTS", "BROKERS", "FORWARD"], &settings, async |peer, ports| {
+        let trace = wire::TraceContext { trace_id: 7, span_id: 8, is_sampled: true };
+        for (port, is_internal) in ports.into_iter().zip([false, true]) {
+            client::trace::within(trace, connect(port)).await;
+            let mut spans = std::iter::from_fn(|| peer.spans.try_recv().ok());
+            assert_eq!(spans.any(|span| span.trace.trace_id == 7), is_internal);
+        }
+    });
+}

@@ -79,6 +79,8 @@ fn every_row_of_the_table_is_told() {
         peer.produce("orders", 1, &[4000]).await;
         assert_eq!(peer.fetch("orders", 0).await.0, 0);
         assert_eq!(peer.fetch("orders", 99).await.0, 1, "there is no such offset");
+        // As an old client does.
+        peer.ask(wire::FetchRequest::default(), 4).await;
         commit(peer, "inventory", "orders", 1).await;
         commit(peer, "billing", "orders", 3).await;
 

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use world::World;
 
-use super::Facts;
+use super::{BrokerFacts, Facts};
 
 /// The setting that says where a broker serves it.
 pub(super) const LISTENER: &str = "klamm.http.listener";
@@ -26,6 +26,22 @@ pub(crate) struct Page {
     pub(crate) text: String,
     /// How far the clock there is ahead of ours, if the answer says when it was given.
     pub(crate) clock_ahead_ms: Option<i64>,
+}
+
+impl Page {
+    /// Notes what only its page tells of a broker.
+    pub(crate) fn tell(&self, broker: &mut BrokerFacts) {
+        broker.clock_ahead_ms = self.clock_ahead_ms;
+        broker.old_clients = self.text.lines().filter_map(old_client).collect();
+    }
+}
+
+fn old_client(line: &str) -> Option<(String, String)> {
+    let labels = line.strip_prefix("klamm_old_client_connections{client_id=")?;
+    let (id, rest) = labels.rsplit_once(",request=\"")?;
+    // Labels are quoted as JSON's texts are, but may have a tab or worse in them.
+    let id = serde_json::from_str(&id.replace(char::is_control, " ")).ok()?;
+    Some((id, rest.split_once('"')?.0.to_owned()))
 }
 
 /// Asks whoever listens on `host:port` for its metrics.
@@ -72,7 +88,7 @@ fn read(answer: &str, asked_ms: i64) -> Result<Page, String> {
     Ok(Page { text: text.to_owned(), clock_ahead_ms })
 }
 
-/// The pages of the brokers that serve them where this machine can ask, by broker. Notes what time it is there.
+/// The pages of the brokers that serve them where this machine can ask, by broker. Notes what they tell.
 pub(crate) async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
     let ways = facts.brokers.iter().filter_map(|(id, broker)| {
         let (host, port) = way(&broker.address, broker.settings.get(LISTENER)?)?;
@@ -88,7 +104,7 @@ pub(crate) async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, Str
         match answer {
             Ok(page) => {
                 if let Some(broker) = facts.brokers.get_mut(&id) {
-                    broker.clock_ahead_ms = page.clock_ahead_ms;
+                    page.tell(broker);
                 }
                 pages.insert(id, page.text);
             }
@@ -122,6 +138,14 @@ mod tests {
         assert_eq!(read("HTTP/1.1 200 OK\r\n\r\nx", 0).unwrap().clock_ahead_ms, None);
         assert_eq!(read("HTTP/1.1 404 No\r\n\r\n", 0), Err("it says \"HTTP/1.1 404 No\"".into()));
         assert!(read("SSH-2.0", 0).is_err());
+    }
+
+    #[test]
+    fn an_old_client_may_have_any_id() {
+        let line =
+            r#"klamm_old_client_connections{client_id="a\",request=\"",request="Fetch v4"} 2"#;
+        assert_eq!(old_client(line), Some(("a\",request=\"".into(), "Fetch v4".into())));
+        assert_eq!(old_client("# TYPE klamm_old_client_connections gauge"), None);
     }
 
     #[test]

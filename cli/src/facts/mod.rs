@@ -94,6 +94,8 @@ pub(crate) struct BrokerFacts {
     pub(crate) image: Option<String>,
     /// How far its clock is ahead of the clock of who asked; to a second.
     pub(crate) clock_ahead_ms: Option<i64>,
+    /// Clients that ask it as before Kafka 2.1: their ids, and what, as `Fetch v4`.
+    pub(crate) old_clients: Vec<(String, String)>,
 }
 
 /// What a broker stores.

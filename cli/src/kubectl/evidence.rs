@@ -61,7 +61,7 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &LookArgs) -> Evi
     for pod in &pods {
         let name = name_of(pod);
         let page = metrics(kubectl, &name);
-        note(&mut facts, cluster, pod, page.as_ref().ok().and_then(|it| it.clock_ahead_ms));
+        note(&mut facts, cluster, pod, page.as_ref().ok());
         match page {
             Ok(page) => pages.push((name, page.text)),
             Err(failure) => facts.lack(&format!("the metrics of {name}"), &failure.message()),
@@ -85,7 +85,7 @@ pub(super) fn metrics(kubectl: &Kubectl, pod: &str) -> Result<Page, Failure> {
 }
 
 /// Notes what a pod tells of its broker.
-fn note(facts: &mut Facts, cluster: &Value, pod: &Value, clock_ahead_ms: Option<i64>) {
+fn note(facts: &mut Facts, cluster: &Value, pod: &Value, page: Option<&Page>) {
     let mut brokers = cluster["status"]["brokers"].as_array().into_iter().flatten();
     let name = name_of(pod);
     let Some(said) = brokers.find(|it| text(&it["pod"]) == name) else { return };
@@ -95,7 +95,9 @@ fn note(facts: &mut Facts, cluster: &Value, pod: &Value, clock_ahead_ms: Option<
     let mut containers = pod["spec"]["containers"].as_array().into_iter().flatten();
     let container = containers.find(|it| it["name"] == "broker");
     broker.image = container.map(|it| text(&it["image"]).to_owned());
-    broker.clock_ahead_ms = clock_ahead_ms;
+    if let Some(page) = page {
+        page.tell(broker);
+    }
 }
 
 fn claims_of(resource: &Value) -> ResourceFacts {
@@ -126,7 +128,8 @@ mod tests {
         let pod = json!({ "metadata": { "name": "demo-7" }, "spec": { "containers": containers } });
         let brokers = [(7, BrokerFacts::default())].into();
         let mut facts = Facts { brokers, ..Default::default() };
-        note(&mut facts, &cluster, &pod, Some(9));
+        let page = Page { text: String::new(), clock_ahead_ms: Some(9) };
+        note(&mut facts, &cluster, &pod, Some(&page));
         assert_eq!(facts.brokers[&7].image.as_deref(), Some("klamm:2"));
         assert_eq!(facts.brokers[&7].clock_ahead_ms, Some(9));
         assert!(facts.brokers[&7].is_kept_stopped);

@@ -220,7 +220,8 @@ impl Connection {
     ) -> Result<(i32, oneshot::Receiver<Bytes>), Error> {
         let correlation = self.inner.next_correlation.get();
         self.inner.next_correlation.set(correlation.wrapping_add(1));
-        let frame = frame::request(body, version, correlation, Some(&self.inner.client_id))
+        let (client_id, trace) = (Some(&self.inner.client_id), crate::trace::current());
+        let frame = frame::traced_request(body, version, correlation, client_id, trace)
             .map_err(|source| Error::BadQuestion { api: R::API_KEY, source })?;
         let (answer, answered) = oneshot::channel();
         let outgoing = Outgoing { frame, correlation, answer, is_answered };

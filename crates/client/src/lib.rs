@@ -22,6 +22,7 @@ pub mod membership;
 pub mod metadata;
 pub mod partitioner;
 pub mod producer;
+pub mod trace;
 
 pub use admin::Admin;
 pub use cluster::{Cluster, ClusterOptions};

@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes};
 
 use crate::header::{RequestHeader, ResponseHeader};
 use crate::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Response};
-use crate::{Segments, Str, Writer};
+use crate::{Segments, Str, TraceContext, Writer};
 
 /// Bytes of the length prefix.
 pub const LENGTH_BYTES: usize = 4;
@@ -40,6 +40,8 @@ pub struct Head {
     pub correlation_id: i32,
     /// Who the client says it is; may be null or empty.
     pub client_id: Option<Str>,
+    /// On whose behalf it says that it asks.
+    pub trace: Option<TraceContext>,
 }
 
 impl Head {
@@ -59,11 +61,13 @@ impl Head {
         let key = ApiKey::from_number(number).ok_or(HeadError::UnknownKey(number))?;
         let correlation_id = r.i32()?;
         let client_id = client_id(r)?;
-        if key.request_header_version(version) >= 2 {
-            r.tags(true)?;
-        }
-        Ok(Self { key, version, correlation_id, client_id })
+        let trace = TraceContext::read(&r.tags(has_tags(key, version))?);
+        Ok(Self { key, version, correlation_id, client_id, trace })
     }
+}
+
+fn has_tags(key: ApiKey, version: i16) -> bool {
+    key.request_header_version(version) >= 2
 }
 
 /// Kept in the fixed encoding in every header version (KIP-482).
@@ -82,13 +86,27 @@ pub fn request<R: Request>(
     correlation_id: i32,
     client_id: Option<&Str>,
 ) -> Result<Segments, EncodeError> {
-    let header = RequestHeader {
+    traced_request(body, version, correlation_id, client_id, None)
+}
+
+/// As [`request`], on behalf of another one. A version from before tagged fields cannot say so.
+pub fn traced_request<R: Request>(
+    body: &R,
+    version: i16,
+    correlation_id: i32,
+    client_id: Option<&Str>,
+    trace: Option<TraceContext>,
+) -> Result<Segments, EncodeError> {
+    let mut header = RequestHeader {
         request_api_key: R::API_KEY.number(),
         request_api_version: version,
         correlation_id,
         client_id: client_id.cloned(),
         ..Default::default()
     };
+    if let Some(trace) = trace.filter(|_| has_tags(R::API_KEY, version)) {
+        trace.write(&mut header.unknown);
+    }
     let mut w = Writer::new();
     w.i32(0);
     header.encode(&mut w, R::API_KEY.request_header_version(version))?;
@@ -156,10 +174,22 @@ mod tests {
                 let mut r = Reader::new(frame);
                 let head = Head::decode(&mut r).unwrap();
                 let key = ApiKey::Fetch;
-                assert_eq!(head, Head { key, version, correlation_id: 7, client_id });
+                assert_eq!(head, Head { key, version, correlation_id: 7, client_id, trace: None });
                 assert_eq!(FetchRequest::decode(&mut r, version), Ok(body));
                 r.finish().unwrap();
             }
+        }
+    }
+
+    #[test]
+    fn a_trace_goes_along_where_the_version_has_a_place_for_it() {
+        for (version, is_sampled) in [(11, true), (12, true), (12, false)] {
+            let trace = Some(TraceContext { trace_id: u128::MAX - 1, span_id: 2, is_sampled });
+            let body = FetchRequest::default();
+            let frame = traced_request(&body, version, 7, None, trace).unwrap();
+            let mut r = Reader::new(unframed(frame));
+            assert_eq!(Head::decode(&mut r).unwrap().trace, trace.filter(|_| version >= 12));
+            assert_eq!(FetchRequest::decode(&mut r, version), Ok(body));
         }
     }
 

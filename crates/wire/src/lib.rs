@@ -21,6 +21,7 @@ pub mod frame;
 mod generated;
 mod message;
 pub mod record;
+mod trace;
 pub mod uuid;
 pub mod visit;
 
@@ -29,4 +30,5 @@ pub use codec::{DecodeError, EncodeError, Reader, Records, Segments, Str, Tagged
 pub use error_code::ErrorCode;
 pub use generated::*;
 pub use message::{Message, Request, Response};
+pub use trace::TraceContext;
 pub use uuid::Uuid;

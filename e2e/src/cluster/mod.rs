@@ -165,6 +165,11 @@ impl Cluster {
         self.seats.iter().map(|seat| (seat.id, seat.http)).collect()
     }
 
+    /// Where clients reach one broker.
+    pub fn address(&self, id: i32) -> SocketAddr {
+        self.seats[index(id)].address
+    }
+
     /// Starts a broker's process.
     ///
     /// # Errors

@@ -1,6 +1,8 @@
 //! `klamm doctor` finds nothing in a healthy cluster, and then all that is done to it.
 
 use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -9,6 +11,7 @@ use e2e::cluster::Cluster;
 use e2e::history::now_ms;
 use e2e::process::{Process, until};
 use serde_json::Value;
+use wire::{FetchRequest, frame};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// Longer than a group has to commit something in.
@@ -27,6 +30,7 @@ const MISTAKES: &[(&str, &str)] = &[
     ("min-insync-all", "strict"),
     ("min-insync-one", "lax"),
     ("nearly-deleted-unread", "slow"),
+    ("old-clients", "\"legacy\" (Fetch v4)"),
     ("replication-factor-one", "alone"),
     ("replication-factor-two", "pair"),
 ];
@@ -60,6 +64,7 @@ fn nothing_is_found_until_something_is_planted_and_then_all_of_it() -> Result<()
     ensure!(found.is_empty(), "all is well, and it finds {found:#?}");
 
     let _members = make_mistakes(&cluster)?;
+    let _legacy = fetch_as_of_old(&cluster)?;
     let folder = tempfile::tempdir()?;
     let report = folder.path().join("report.tar.gz").display().to_string();
     under_load(&cluster, || cluster.does(&format!("report {WATCH} --to {report}")))?;
@@ -105,6 +110,14 @@ fn make_mistakes(cluster: &Cluster) -> Result<[Process; 2]> {
     cluster.commit("slow", "brief", &[0])?;
     cluster.commit("stuck", "orders", &[0])?;
     Ok([cluster.member("stuck", "orders")?, cluster.member("forgetful", "orders")?])
+}
+
+/// A connection that has asked as consumers of Kafka 0.11 do.
+fn fetch_as_of_old(cluster: &Cluster) -> Result<TcpStream> {
+    let mut connection = TcpStream::connect(cluster.address(1))?;
+    let request = frame::request(&FetchRequest::default(), 4, 1, Some(&"legacy".into()))?;
+    connection.write_all(&request.into_bytes())?;
+    Ok(connection)
 }
 
 /// Does something while orders come.

@@ -1,7 +1,7 @@
 //! How far groups are behind: `/metrics` and `klamm group describe` must say what `kafka-consumer-groups` does.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use e2e::cache;
@@ -13,6 +13,7 @@ use e2e::process::{Process, until_each};
 use serde_json::Value;
 
 const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
+const SCRAPE_EVERY: Duration = Duration::from_secs(6);
 const LIMIT: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(100);
 /// Each partition of a topic that [`fill`] makes has so many records.
@@ -78,17 +79,16 @@ fn the_lag_in_time_is_true_to_a_second_and_none_is_left_of_expired_offsets() -> 
     cluster.commit("shop", "orders", &[1, 1])?;
     let age_s = || 600.0 + (now_ms() - begun_ms) as f64 / 1000.0;
 
-    // Brokers ask every ten seconds, and tell how it was then: so it is looked at when it changes.
-    let mut before = None;
-    for _ in 0..3 {
-        let told = until_each(LOOK, "leaders were asked again", LIMIT, || {
-            let told = sum(&cluster.metrics()?, "klamm_group_lag_seconds");
-            Ok(told.filter(|_| told != before))
-        })?;
-        let off = told - age_s();
-        println!("the lag is told to be {told} s, which is off by {off:.3} s");
-        ensure!(off.abs() <= 1.0, "that is too much");
-        before = Some(told);
+    // As Prometheus does. From the first three brokers learn when the next one comes.
+    let begun = Instant::now();
+    for scrape in 0..8 {
+        std::thread::sleep((scrape * SCRAPE_EVERY).saturating_sub(begun.elapsed()));
+        let (truth, told) = (age_s(), sum(&cluster.metrics()?, "klamm_group_lag_seconds"));
+        if scrape >= 3 {
+            let off = told.context("it is told")? - truth;
+            println!("the lag is {truth} s, and what is told is off by {off:.3} s");
+            ensure!(off.abs() <= 1.0, "that is too much");
+        }
     }
     compare(&kafka, &cluster, &[("shop", "orders", None)])
 }

@@ -1,4 +1,4 @@
-//! What people are told of real brokers is true: how far groups are behind, and what is wrong.
+//! What people are told of real brokers is true: how far groups are behind, what is wrong, and where a request went.
 
 #![allow(
     clippy::disallowed_methods,
@@ -8,3 +8,4 @@
 
 mod doctor;
 mod lag;
+mod traces;

@@ -99,7 +99,7 @@ pub(crate) async fn handle(call: Call, body: Body) -> Reply {
         Ok(plan) => fetch(&call, plan, fresh_id, &terms, &mut waited).await,
         Err(error) => (FetchResponse { error_code: error.code(), ..Default::default() }, None),
     };
-    let mut reply = call.ticket().answer(&response, waited);
+    let mut reply = call.answer(&response, waited);
     if let (Reply::Send(pieces), Some(held)) = (&mut reply, held)
         && let Some(last) = pieces.last_mut()
     {

@@ -197,7 +197,6 @@ async fn answer(
     mut deadline: Option<world::clock::LocalFuture<()>>,
 ) -> Reply {
     let _waiting = call.shard().counts().producing.enter();
-    let ticket = call.ticket();
     let mut responses: Vec<TopicProduceResponse> = Vec::new();
     let mut leaders = Leaders::default();
     let mut failure = None;
@@ -238,7 +237,7 @@ async fn answer(
         }
     }
     if acks == 0 {
-        ticket.count(failure.map(number), Duration::ZERO);
+        call.count(failure.map(number), Duration::ZERO);
         // Nobody reads an answer; a failure can only be told by ending the connection.
         return match failure {
             None => Reply::Silent,
@@ -253,7 +252,7 @@ async fn answer(
     });
     let node_endpoints = node_endpoints.collect();
     let response = ProduceResponse { responses, node_endpoints, ..Default::default() };
-    ticket.answer(&response, Duration::ZERO)
+    call.answer(&response, Duration::ZERO)
 }
 
 /// How an append ended; `None` when the client's patience did first. The append itself goes on.

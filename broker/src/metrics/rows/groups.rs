@@ -78,8 +78,8 @@ metrics! {
         }
     };
 
-    /// Age of the oldest record of a topic that a group had yet to read when leaders were asked, every ten seconds or
-    /// so; 0 if there was none.
+    /// Age of the oldest record of a topic that a group had yet to read when leaders were asked; 0 if there was none.
+    /// That is just before each scrape if these come at even intervals, and else up to twenty seconds before.
     Gauge group_lag_seconds(group, topic) = |seen, to| {
         let Some(found) = &seen.groups else { return };
         for (group, topic, lag) in &found.lags {

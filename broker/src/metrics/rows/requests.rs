@@ -81,6 +81,14 @@ metrics! {
         }
     };
 
+    /// Connections that write or read as before Kafka 2.1, by `client.id` and their first such request, as `Fetch v4`.
+    /// Beyond a hundred they are told together, as `(others)`.
+    Gauge old_client_connections(client_id, request) = |seen, to| {
+        for ((id, request), count) in seen.shared.metrics.old_clients.entered() {
+            to.of(&[&id, &request], count);
+        }
+    };
+
     /// Connections that the broker closed or did not let in, by reason.
     Counter connections_refused_total(reason) = |seen, to| {
         for why in Refusal::ALL {

@@ -361,6 +361,18 @@ settings! {
         /// and the longest time, as `(others)`.
         metrics_groups_max: i32 =
             row("klamm.metrics.groups.max", Kind::Int, "1000").valid(Valid::Between(0, 100_000));
+        /// A request that takes so long gets a line in the log, and is traced; -1 for none. Waiting for records, or for
+        /// others to join a group, does not count.
+        slow_request_ms: i64 = row("klamm.slow.request.ms", Kind::Long, "1000")
+            .valid(Valid::AtLeast(-1))
+            .cluster_wide();
+        /// Where a collector takes traces of requests, as OTLP over HTTP: `http://host:4318`. Unset, none are sent.
+        trace_endpoint: Option<String> =
+            unset("klamm.trace.endpoint", Kind::String).valid(Valid::HttpAddress);
+        /// One of so many requests is traced, besides those that are slow or fail; 0 for only these.
+        trace_sample_every: i64 = row("klamm.trace.sample.every", Kind::Long, "1000")
+            .valid(Valid::AtLeast(0))
+            .cluster_wide();
         /// How long a stopping broker lets requests finish before it closes their connections.
         shutdown_timeout_ms: i64 =
             row("klamm.shutdown.timeout.ms", Kind::Long, "30000").valid(Valid::AtLeast(0));

@@ -11,6 +11,7 @@
 //! | `declared.rs` | what do resources say of themselves? |
 //! | `bucket.rs` | does the bucket answer? |
 //! | `versions.rs` | is an upgrade half done? |
+//! | `clients.rs` | does a client go without what keeps its records safe? |
 //! | `leaders.rs`, `racks.rs` | is the load spread, and the risk? |
 //! | `partitions.rs` | is there more than anybody needs? |
 //! | `clocks.rs` | do brokers agree on the time? |
@@ -26,6 +27,7 @@ use crate::output::counted;
 
 mod availability;
 mod bucket;
+mod clients;
 mod clocks;
 mod declared;
 mod disks;
@@ -92,7 +94,7 @@ impl Finding {
 
 /// All that is wrong, the most urgent first.
 pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
-    let subjects: [fn(&Facts) -> Vec<Finding>; 13] = [
+    let subjects: [fn(&Facts) -> Vec<Finding>; 14] = [
         availability::find,
         declared::find,
         quorum::find,
@@ -103,6 +105,7 @@ pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
         replicas::find,
         clocks::find,
         versions::find,
+        clients::find,
         racks::find,
         leaders::find,
         partitions::find,

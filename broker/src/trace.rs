@@ -1,0 +1,264 @@
+//! What is told of single requests: their ids, a line in the log for slow ones, spans for a collector (ADR 0014).
+//!
+//! ```text
+//! header's trace, or a new one ─► Tracer::begin ─► the handler, and what it asks of other brokers ─► Tracer::end
+//!                                                    slow ─► a line      slow, failed or sampled ─► Running::spans
+//! ```
+//!
+//! A request that is none of these costs some arithmetic: no allocation, no lock, no system call.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use config::BrokerConfig;
+use tokio::sync::mpsc;
+use tracing::Level;
+use wire::{ApiKey, ErrorCode, Str, TraceContext};
+use world::Dice;
+
+/// So many spans wait for a collector; more are dropped.
+pub(crate) const SPANS_MAX: usize = 2048;
+/// A shard writes so many lines about slow requests in so long: when a disk hangs, all are slow.
+const LINES_MAX: (u32, Duration) = (10, Duration::from_secs(10));
+/// A client's id may have 32 KiB.
+const CLIENT_ID_MAX: usize = 255;
+
+/// A request that a broker is done with.
+#[derive(Clone, Debug)]
+pub struct Span {
+    /// Its ids.
+    pub trace: TraceContext,
+    /// The span on whose behalf it was asked, if a broker did so.
+    pub parent_id: Option<u64>,
+    /// What was asked.
+    pub api: ApiKey,
+    /// At which version.
+    pub version: i16,
+    /// By which the client's own log knows it.
+    pub correlation_id: i32,
+    /// Who the client says it is.
+    pub client_id: String,
+    /// Where the client is.
+    pub peer: SocketAddr,
+    /// When it was there as a whole, by [`world::Clock::tick`].
+    pub began: Duration,
+    /// How it ended.
+    pub outcome: Outcome,
+}
+
+/// How a request ended.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Outcome {
+    /// How long it took, without `waited`.
+    pub took: Duration,
+    /// How long it waited as it is meant to: for records, or for others to join a group.
+    pub waited: Duration,
+    /// The worst code in its answer.
+    pub error: Option<ErrorCode>,
+    /// Whether that is the broker's fault.
+    pub is_failed: bool,
+}
+
+/// As much of a client's id as is told.
+pub(crate) fn client_id(whole: Option<&Str>) -> String {
+    let whole: &str = whole.map_or("", |id| id);
+    whole[..whole.floor_char_boundary(CLIENT_ID_MAX)].to_owned()
+}
+
+/// Of one shard.
+pub(crate) struct Tracer {
+    /// Whence ids come. Dice are thrown once: on a machine that is a system call.
+    state: Cell<u64>,
+    /// The first half of all trace ids that begin here.
+    origin: u64,
+    slow: Cell<Option<Duration>>,
+    sample_every: Cell<u64>,
+    lines: Lines,
+}
+
+impl Tracer {
+    pub(crate) fn new(dice: &dyn Dice, broker: &BrokerConfig) -> Self {
+        let tracer = Self {
+            state: Cell::new(dice.next_u64("trace")),
+            origin: dice.next_u64("trace"),
+            slow: Cell::default(),
+            sample_every: Cell::default(),
+            lines: Lines::default(),
+        };
+        tracer.obey(broker);
+        tracer
+    }
+
+    /// Settings may change while it runs.
+    pub(crate) fn obey(&self, broker: &BrokerConfig) {
+        self.slow.set(u64::try_from(broker.slow_request_ms).ok().map(Duration::from_millis));
+        self.sample_every.set(broker.trace_sample_every.unsigned_abs());
+    }
+
+    /// The ids of a request that has come, on behalf of another one or not.
+    pub(crate) fn begin(&self, parent: Option<TraceContext>) -> TraceContext {
+        let span_id = self.next_id();
+        match parent {
+            Some(parent) => TraceContext { span_id, ..parent },
+            None => TraceContext {
+                trace_id: u128::from(self.origin) << 64 | u128::from(span_id),
+                span_id,
+                is_sampled: span_id.checked_rem(self.sample_every.get()) == Some(0),
+            },
+        }
+    }
+
+    /// SplitMix64: none comes twice, and collectors that sample by an id's last bytes find them evenly spread.
+    fn next_id(&self) -> u64 {
+        self.state.set(self.state.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
+        let stir = |id: u64, shift: u32, by: u64| (id ^ id >> shift).wrapping_mul(by);
+        let id = stir(self.state.get(), 30, 0xbf58_476d_1ce4_e5b9);
+        stir(stir(id, 27, 0x94d0_49bb_1331_11eb), 31, 1)
+    }
+
+    /// A request is done. Its `span` is made only if somebody is told of it.
+    pub(crate) fn end(
+        &self,
+        trace: TraceContext,
+        outcome: Outcome,
+        collector: Option<&mpsc::Sender<Span>>,
+        span: impl FnOnce() -> Span,
+    ) {
+        let is_slow = self.slow.get().is_some_and(|slow| outcome.took >= slow);
+        let collector = collector.filter(|_| is_slow || outcome.is_failed || trace.is_sampled);
+        if !is_slow && collector.is_none() && !tracing::enabled!(Level::TRACE) {
+            return;
+        }
+        let span = span();
+        let now = span.began + outcome.took + outcome.waited;
+        log(&span, is_slow.then(|| self.lines.take(now)).flatten());
+        if let Some(collector) = collector {
+            // No request waits for a collector.
+            let _ = collector.try_send(span);
+        }
+    }
+}
+
+/// Writes a request's line; as a warning if it is a slow one, before which so many others were `left_out`.
+fn log(span: &Span, left_out: Option<u64>) {
+    macro_rules! line {
+        ($level:expr, $message:literal) => {
+            tracing::event!(
+                $level,
+                request = %format_args!("{:032x}", span.trace.trace_id),
+                api = span.api.name(),
+                version = span.version,
+                took_ms = span.outcome.took.as_micros() as f64 / 1000.0,
+                error = span.outcome.error.map(ErrorCode::name),
+                client_id = span.client_id,
+                correlation_id = span.correlation_id,
+                peer = %span.peer,
+                left_out = left_out.filter(|count| *count > 0),
+                $message
+            )
+        };
+    }
+    match left_out {
+        Some(_) => line!(Level::WARN, "slow request"),
+        None => line!(Level::TRACE, "request"),
+    }
+}
+
+/// Keeps to [`LINES_MAX`].
+#[derive(Default)]
+struct Lines {
+    until: Cell<Duration>,
+    left: Cell<u32>,
+    left_out: Cell<u64>,
+}
+
+impl Lines {
+    /// If a line may be written now: how many could not since the last one.
+    fn take(&self, now: Duration) -> Option<u64> {
+        if now >= self.until.get() {
+            self.left.set(LINES_MAX.0);
+            self.until.set(now + LINES_MAX.1);
+        }
+        let Some(left) = self.left.get().checked_sub(1) else {
+            self.left_out.set(self.left_out.get() + 1);
+            return None;
+        };
+        self.left.set(left);
+        Some(self.left_out.take())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn tracer(sample_every: u64) -> Tracer {
+        Tracer {
+            state: Cell::new(1),
+            origin: 2,
+            slow: Cell::new(Some(Duration::from_secs(1))),
+            sample_every: Cell::new(sample_every),
+            lines: Lines::default(),
+        }
+    }
+
+    #[test]
+    fn each_request_has_an_id_of_its_own_and_one_in_so_many_is_sampled() {
+        for (every, expected) in [(0, 0..=0), (1, 10_000..=10_000), (100, 70..=130)] {
+            let tracer = tracer(every);
+            let all: Vec<_> = (0..10_000).map(|_| tracer.begin(None)).collect();
+            assert_eq!(all.iter().map(|it| it.trace_id).collect::<BTreeSet<_>>().len(), all.len());
+            assert!(expected.contains(&all.iter().filter(|it| it.is_sampled).count()), "{every}");
+        }
+    }
+
+    #[test]
+    fn the_first_broker_says_what_is_sampled() {
+        let parent = TraceContext { trace_id: 7, span_id: 8, is_sampled: true };
+        let child = tracer(0).begin(Some(parent));
+        assert!(child.trace_id == 7 && child.span_id != 8 && child.is_sampled, "{child:?}");
+    }
+
+    #[test]
+    fn a_collector_gets_what_is_slow_failed_or_sampled_and_nobody_waits_for_it() {
+        let (usual, long) = (Outcome::default(), Duration::from_secs(1));
+        for (every, outcome, expected) in [
+            (0, usual, 0),
+            (0, Outcome { waited: long, error: Some(ErrorCode::InvalidTopic), ..usual }, 0),
+            (0, Outcome { took: long, ..usual }, 2),
+            (0, Outcome { is_failed: true, ..usual }, 2),
+            (1, usual, 2),
+        ] {
+            let (tracer, (collector, spans)) = (tracer(every), mpsc::channel(2));
+            let trace = tracer.begin(None);
+            let span = || Span {
+                trace,
+                parent_id: None,
+                api: ApiKey::Fetch,
+                version: 12,
+                correlation_id: 1,
+                client_id: String::new(),
+                peer: ([127, 0, 0, 1], 1).into(),
+                began: Duration::ZERO,
+                outcome,
+            };
+            (0..3).for_each(|_| tracer.end(trace, outcome, Some(&collector), span));
+            assert_eq!(spans.len(), expected, "{outcome:?}");
+        }
+    }
+
+    #[test]
+    fn of_a_flood_of_slow_requests_some_are_written_and_the_rest_is_counted() {
+        let lines = Lines::default();
+        assert_eq!((0..1000).filter_map(|ms| lines.take(Duration::from_millis(ms))).count(), 10);
+        assert_eq!([lines.take(LINES_MAX.1), lines.take(LINES_MAX.1)], [Some(990), Some(0)]);
+    }
+
+    #[test]
+    fn a_long_client_id_is_cut_between_two_letters() {
+        assert_eq!(client_id(Some(&"ü".repeat(200).into())), "ü".repeat(127));
+    }
+}

@@ -1,0 +1,113 @@
+//! Carries a broker's spans to a collector, as OTLP over HTTP. What becomes of them is nothing to the broker: with a
+//! collector that is slow or away it serves as ever, and spans are dropped.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use broker::{Running, Span};
+use hyper_rustls::HttpsConnectorBuilder;
+use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceState};
+use opentelemetry::{InstrumentationScope, KeyValue};
+use opentelemetry_http::hyper::HyperClient;
+use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanExporter as _, SpanLinks};
+use tokio::sync::mpsc;
+use world::tasks::spawn_local;
+use world::{Clock, World};
+
+/// Where a collector takes traces.
+const PATH: &str = "/v1/traces";
+const PATIENCE: Duration = Duration::from_secs(10);
+/// So many spans are sent at once, with this pause in between: the quorum runs on the same thread.
+const BATCH_MAX: usize = 512;
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// Sends the spans of the broker with this node id to `endpoint`, until it has ended.
+///
+/// # Errors
+/// When that is no address, or this machine trusts no authority and it is one of HTTPS.
+pub(crate) fn export(
+    world: &World,
+    running: &Running,
+    node: i32,
+    endpoint: &str,
+) -> Result<(), Box<dyn Error>> {
+    let builder = SpanExporter::builder().with_http().with_protocol(Protocol::HttpBinary);
+    let builder = if endpoint.starts_with("https://") {
+        let tls = HttpsConnectorBuilder::new().with_native_roots()?.https_only();
+        builder.with_http_client(HyperClient::new(tls.enable_http1().build(), PATIENCE, None))
+    } else {
+        builder.with_http_client(HyperClient::with_default_connector(PATIENCE, None))
+    };
+    let base = endpoint.trim_end_matches('/').trim_end_matches(PATH);
+    let mut exporter = builder.with_endpoint(format!("{base}{PATH}")).build()?;
+    let resource = Resource::builder().with_service_name("klamm").with_attributes([
+        KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+        KeyValue::new("service.namespace", running.cluster_id().to_owned()),
+        KeyValue::new("service.instance.id", node.to_string()),
+    ]);
+    exporter.set_resource(&resource.build());
+    spawn_local(carry(running.spans(), exporter, Arc::clone(&world.clock)));
+    Ok(())
+}
+
+async fn carry(mut spans: mpsc::Receiver<Span>, exporter: SpanExporter, clock: Arc<dyn Clock>) {
+    let (mut batch, mut did_fail) = (Vec::new(), false);
+    while spans.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        #[expect(clippy::disallowed_methods, reason = "most spans are shorter than a millisecond")]
+        let tick_zero = SystemTime::now() - clock.tick();
+        let sent = exporter.export(batch.drain(..).map(|it| data(it, tick_zero)).collect()).await;
+        match (&sent, did_fail) {
+            (Err(error), false) => tracing::warn!(
+                %error,
+                "traces are dropped until the collector takes them; hint: klamm.trace.endpoint is where it \
+                 takes OTLP over HTTP, usually on port 4318"
+            ),
+            (Ok(()), true) => tracing::info!("the collector takes traces again"),
+            (Ok(()), false) | (Err(_), true) => {}
+        }
+        did_fail = sent.is_err();
+        clock.sleep(PAUSE).await;
+    }
+}
+
+/// With the names of OpenTelemetry's semantic conventions, where they have one.
+fn data(span: Span, tick_zero: SystemTime) -> SpanData {
+    let Span { trace, outcome, .. } = span;
+    let mut attributes = vec![
+        KeyValue::new("messaging.system", "kafka"),
+        KeyValue::new("messaging.client.id", span.client_id),
+        KeyValue::new("network.peer.address", span.peer.ip().to_string()),
+        KeyValue::new("network.peer.port", i64::from(span.peer.port())),
+        KeyValue::new("klamm.api_version", i64::from(span.version)),
+        KeyValue::new("klamm.correlation_id", i64::from(span.correlation_id)),
+        KeyValue::new("klamm.waited_ms", outcome.waited.as_secs_f64() * 1000.0),
+    ];
+    attributes.extend(outcome.error.map(|code| KeyValue::new("error.type", code.name())));
+    let failure = outcome.error.filter(|_| outcome.is_failed);
+    let (trace_id, span_id) = (trace.trace_id.into(), trace.span_id.into());
+    let start_time = tick_zero + span.began;
+    SpanData {
+        span_context: SpanContext::new(
+            trace_id,
+            span_id,
+            TraceFlags::SAMPLED,
+            false,
+            TraceState::NONE,
+        ),
+        parent_span_id: span.parent_id.map_or(SpanId::INVALID, SpanId::from),
+        parent_span_is_remote: span.parent_id.is_some(),
+        span_kind: SpanKind::Server,
+        name: span.api.name().into(),
+        start_time,
+        end_time: start_time + outcome.took + outcome.waited,
+        attributes,
+        dropped_attributes_count: 0,
+        events: SpanEvents::default(),
+        links: SpanLinks::default(),
+        status: failure.map_or(Status::Unset, |code| Status::error(code.name())),
+        instrumentation_scope: InstrumentationScope::builder("klamm").build(),
+    }
+}

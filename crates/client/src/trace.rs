@@ -1,0 +1,17 @@
+//! On whose behalf requests are made. It goes with the work and not with the connection, which many share (ADR 0014).
+
+use wire::TraceContext;
+
+tokio::task_local! {
+    static CURRENT: TraceContext;
+}
+
+/// Has each request that `work` itself makes say that it is part of this trace; not those of tasks that it starts.
+pub fn within<F: Future>(trace: TraceContext, work: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(trace, work)
+}
+
+/// What the caller is [`within`], if anything.
+pub fn current() -> Option<TraceContext> {
+    CURRENT.try_get().ok()
+}
