@@ -17,6 +17,7 @@ use crate::cache;
 use crate::kafka::{KAFKA_VERSION, Kafka};
 use crate::process::{Process, until};
 use crate::s3::{OWNER, S3Server};
+use crate::story::Venue;
 
 /// How long a server may take until it answers.
 const READY_LIMIT: Duration = Duration::from_secs(90);
@@ -206,11 +207,6 @@ impl Server {
         Ok(begun.elapsed())
     }
 
-    /// How many brokers it has.
-    pub fn brokers(&self) -> u16 {
-        self.brokers
-    }
-
     /// A hand that does things to its brokers meanwhile.
     ///
     /// # Errors
@@ -218,68 +214,6 @@ impl Server {
     pub fn hand(&self) -> Result<Hand> {
         let Launch::Klamm { binary } = &self.launch else { bail!("the control has no klamm") };
         Ok(Hand { binary: binary.clone(), address: self.address(), data: self.data() })
-    }
-
-    /// Moves `group` to the beginning of `topic` by the server's own tools.
-    ///
-    /// # Errors
-    /// When that is refused.
-    pub fn rewind(&self, topic: &str, group: &str) -> Result<&'static str> {
-        let address = self.address();
-        match &self.launch {
-            Launch::Klamm { .. } => {
-                let reset = ["group", "reset", group, "--to", "beginning", "--topic", topic];
-                self.klamm(&reset)?;
-                Ok("klamm group reset")
-            }
-            Launch::Kafka { tools, .. } => {
-                let class = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
-                let reset = ["--bootstrap-server", &address, "--reset-offsets", "--to-earliest"];
-                let of = ["--execute", "--group", group, "--topic", topic];
-                let said = tools.tool(class, &[reset.as_slice(), of.as_slice()].concat())?;
-                ensure!(said.contains(group), "{said}");
-                Ok("kafka-consumer-groups.sh")
-            }
-        }
-    }
-
-    /// Moves `group` to the beginning by an edit of its YAML. `None` where there is none.
-    ///
-    /// # Errors
-    /// When the status does not say that it is complete in time.
-    pub fn rewind_by_yaml(&self, group: &str) -> Result<Option<String>> {
-        if matches!(self.launch, Launch::Kafka { .. }) {
-            return Ok(None);
-        }
-        fs::write(self.resources(), self.yaml(Some(group)))?;
-        let seen = until("the reset is complete", RESET_LIMIT, || {
-            let status = self.status_of(group)?;
-            let phase = &status["lastReset"]["phase"];
-            ensure!(phase != "Rejected", "the reset was rejected: {status}");
-            Ok((phase == "Complete").then_some(status))
-        });
-        let status = seen.with_context(|| self.notes())?;
-        Ok(Some(format!("{} partitions", status["lastReset"]["partitions"])))
-    }
-
-    /// If it has a bucket: waits until so many records of a topic are there alone, and looks after it as a person would.
-    ///
-    /// # Errors
-    /// When they are not in time, or something there is damaged or for nobody.
-    pub fn until_tiered(&self, topic: &str, records: u64) -> Result<()> {
-        if self.endpoint.is_none() {
-            return Ok(());
-        }
-        let alone = until("old records are in the bucket alone", READY_LIMIT, || {
-            let status = self.klamm(&["tier", "status", topic, "-o", "json"])?;
-            let alone = serde_json::from_str::<Value>(&status)?["topics"][topic]["bucket"].as_u64();
-            Ok(alone.filter(|alone| *alone >= records))
-        })?;
-        println!("{alone} records are in the bucket alone");
-        self.klamm(&["tier", "verify", topic])?;
-        let said = self.klamm(&["tier", "gc"])?;
-        ensure!(said.starts_with("removed 0 objects"), "{said}");
-        Ok(())
     }
 
     /// Runs `klamm` with these arguments against this server; gives its output.
@@ -415,6 +349,67 @@ impl Server {
                 }
             }
         }
+        Ok(())
+    }
+}
+
+impl Venue for Server {
+    fn address(&self) -> String {
+        self.address()
+    }
+
+    fn notes(&self) -> String {
+        self.notes()
+    }
+
+    fn rewind(&self, topic: &str, group: &str) -> Result<&'static str> {
+        let address = self.address();
+        match &self.launch {
+            Launch::Klamm { .. } => {
+                let reset = ["group", "reset", group, "--to", "beginning", "--topic", topic];
+                self.klamm(&reset)?;
+                Ok("klamm group reset")
+            }
+            Launch::Kafka { tools, .. } => {
+                let class = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
+                let reset = ["--bootstrap-server", &address, "--reset-offsets", "--to-earliest"];
+                let of = ["--execute", "--group", group, "--topic", topic];
+                let said = tools.tool(class, &[reset.as_slice(), of.as_slice()].concat())?;
+                ensure!(said.contains(group), "{said}");
+                Ok("kafka-consumer-groups.sh")
+            }
+        }
+    }
+
+    fn rewind_by_yaml(&self, group: &str) -> Result<Option<String>> {
+        if matches!(self.launch, Launch::Kafka { .. }) {
+            return Ok(None);
+        }
+        fs::write(self.resources(), self.yaml(Some(group)))?;
+        let seen = until("the reset is complete", RESET_LIMIT, || {
+            let status = self.status_of(group)?;
+            let phase = &status["lastReset"]["phase"];
+            ensure!(phase != "Rejected", "the reset was rejected: {status}");
+            Ok((phase == "Complete").then_some(status))
+        });
+        let status = seen.with_context(|| self.notes())?;
+        Ok(Some(format!("{} partitions", status["lastReset"]["partitions"])))
+    }
+
+    /// Looks after the bucket as a person would, too: nothing there may be damaged, or for nobody.
+    fn until_tiered(&self, topic: &str, records: u64) -> Result<()> {
+        if self.endpoint.is_none() {
+            return Ok(());
+        }
+        let alone = until("old records are in the bucket alone", READY_LIMIT, || {
+            let status = self.klamm(&["tier", "status", topic, "-o", "json"])?;
+            let alone = serde_json::from_str::<Value>(&status)?["topics"][topic]["bucket"].as_u64();
+            Ok(alone.filter(|alone| *alone >= records))
+        })?;
+        println!("{alone} records are in the bucket alone");
+        self.klamm(&["tier", "verify", topic])?;
+        let said = self.klamm(&["tier", "gc"])?;
+        ensure!(said.starts_with("removed 0 objects"), "{said}");
         Ok(())
     }
 }

@@ -25,6 +25,10 @@ const PAGE_VIEWS: Topic = Topic { name: "page-viewed", partitions: 12 };
 const INVENTORY: &str = "inventory-service";
 const NOTIFICATION: &str = "notification-service";
 const ANALYTICS: &str = "analytics-service";
+/// The topics that have to be there.
+pub const TOPICS: &[Topic] = &[ORDERS, PAGE_VIEWS];
+/// The groups that have to be declared.
+pub const GROUPS: &[&str] = &[INVENTORY, NOTIFICATION, ANALYTICS];
 /// The group that comes when everything has been said.
 const RETURNS: &str = "returns-service";
 
@@ -46,6 +50,20 @@ const LIMIT: Duration = Duration::from_secs(90);
 /// How long we listen for orders that must not come.
 const SILENCE: Duration = Duration::from_millis(500);
 
+/// Whom the story is told to. Each of these fails when it is refused, or not done in time.
+pub trait Venue {
+    /// Where clients begin.
+    fn address(&self) -> String;
+    /// What brokers said last.
+    fn notes(&self) -> String;
+    /// Moves `group` to the beginning of `topic` by the server's own tools; says by which.
+    fn rewind(&self, topic: &str, group: &str) -> Result<&'static str>;
+    /// The same by an edit of its YAML. `None` where there is none.
+    fn rewind_by_yaml(&self, group: &str) -> Result<Option<String>>;
+    /// If it has a bucket: waits until so many records of a topic are there alone.
+    fn until_tiered(&self, topic: &str, records: u64) -> Result<()>;
+}
+
 /// Builds the library's program, tells the story to a server of so many brokers, and gives what failed.
 /// Where there are several they are killed one after another meanwhile. With a `store`, who reads everything once
 /// more gets most of it from there.
@@ -54,14 +72,28 @@ const SILENCE: Duration = Duration::from_millis(500);
 /// When the story cannot be told at all, or its report not be written.
 pub fn tell(library: Library, brokers: u16, store: Option<&S3Server>) -> Result<Vec<String>> {
     let program = library.build()?;
-    let (topics, groups) = (&[ORDERS, PAGE_VIEWS], &[INVENTORY, NOTIFICATION, ANALYTICS]);
-    let server = Server::launch(&Wanted { topics, groups, brokers, store })?;
+    let server = Server::launch(&Wanted { topics: TOPICS, groups: GROUPS, brokers, store })?;
     let calm = CALM + library.pause(PATIENT.session_ms);
     let reaper =
         if brokers > 1 { Some(Reaper::begin(server.hand()?, brokers, calm)) } else { None };
+    tell_at(&server, program, brokers, reaper)
+}
+
+/// The same where so many brokers are there already, with [`TOPICS`] and [`GROUPS`].
+///
+/// # Errors
+/// As [`tell`].
+pub fn tell_at(
+    server: &dyn Venue,
+    program: Program,
+    brokers: u16,
+    reaper: Option<Reaper>,
+) -> Result<Vec<String>> {
+    let library = program.library();
     let mut story = Story {
         program,
         server,
+        do_brokers_die: reaper.is_some(),
         reaper,
         report: Report::new(library, brokers),
         yesterday: Order::yesterday(),
@@ -89,9 +121,10 @@ pub fn tell(library: Library, brokers: u16, store: Option<&S3Server>) -> Result<
     Ok(failures)
 }
 
-struct Story {
+struct Story<'a> {
     program: Program,
-    server: Server,
+    server: &'a dyn Venue,
+    do_brokers_die: bool,
     /// Who kills its brokers, if it has several.
     reaper: Option<Reaper>,
     report: Report,
@@ -103,7 +136,7 @@ struct Story {
     acked: BTreeMap<u64, Place>,
 }
 
-impl Story {
+impl Story<'_> {
     fn tell(&mut self) -> Result<()> {
         let mut inventory = self.join(&ORDERS, INVENTORY, &[PATIENT; 3])?;
         let mut notification = self.join(&ORDERS, NOTIFICATION, &[PATIENT])?;
@@ -285,7 +318,7 @@ impl Story {
 
     /// Why this client may send and read again what it did before; nothing where all brokers live.
     fn repeats(&self) -> Option<&'static str> {
-        self.program.library().repeats().filter(|_| self.server.brokers() > 1)
+        self.program.library().repeats().filter(|_| self.do_brokers_die)
     }
 
     /// Writes a line down, of which a client that repeats shows a part.

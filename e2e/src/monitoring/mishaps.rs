@@ -1,5 +1,5 @@
 //! Each alert of brokers fires when what it is about happens to real ones, and no other does. The rules are the chart's,
-//! with their own times, so all mishaps happen at once, each to a cluster of its own, and last for some 40 minutes.
+//! all but one with their own times, so all mishaps happen at once, each to a cluster of its own, for some 40 minutes.
 
 use std::any::Any;
 use std::fs::{self, OpenOptions};
@@ -7,12 +7,13 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Alerts, Prometheus, sum, targets};
+use super::{Alerts, Prometheus, Rules, sum, targets};
 use crate::cache;
 use crate::cluster::Cluster;
 use crate::history::now_ms;
@@ -86,6 +87,12 @@ const MISHAPS: &[Mishap] = &[
         happens: disk_fills,
         raises: &["KlammStorageAlmostFull"],
     },
+    Mishap {
+        name: "topic-grows",
+        brokers: 1,
+        happens: topic_grows,
+        raises: &["KlammStorageFillsUp"],
+    },
     Mishap { name: "disk-hangs", brokers: 1, happens: disk_hangs, raises: &["KlammDiskHangs"] },
     Mishap { name: "byte-rots", brokers: 1, happens: byte_rots, raises: &["KlammRecordsDamaged"] },
     Mishap {
@@ -131,7 +138,7 @@ pub fn raise(names: &[String]) -> Result<()> {
     let scenes = mishaps.iter().map(|it| Scene::set(it, &store).context(it.name));
     let mut scenes = scenes.collect::<Result<Vec<_>>>()?;
     let all = mishaps.iter().zip(&scenes).flat_map(|(it, scene)| targets(&scene.cluster, it.name));
-    let prometheus = Prometheus::start(&[], &all.collect::<Vec<_>>())?;
+    let prometheus = Prometheus::start(&[], &all.collect::<Vec<_>>(), Rules::Hastened)?;
     sleep(SCRAPED);
     let mut alerts = Alerts::of_laptop(&prometheus);
     for (mishap, scene) in mishaps.iter().zip(&mut scenes) {
@@ -277,6 +284,24 @@ fn disk_fills(scene: &mut Scene) -> Result<()> {
     scene.fill(STORAGE_BYTES * 95 / 100 - used as usize)
 }
 
+/// From half of what may be stored to 85 %, in twelve minutes that stand for as many hours.
+fn topic_grows(scene: &mut Scene) -> Result<()> {
+    scene.fill(STORAGE_BYTES * 35 / 100)?;
+    let mut command = scene.cluster.command(&format!("produce {TOPIC}"))?;
+    let mut producer: Process = Process::start("producer", &mut command, |_| None)?;
+    let (goes_on, has_ended) = mpsc::channel::<()>();
+    scene.kept.push(Box::new(goes_on));
+    std::thread::spawn(move || {
+        let is_due = |_: &_| {
+            has_ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout)
+        };
+        (0..700)
+            .take_while(is_due)
+            .try_for_each(|_| producer.write(&"x".repeat(STORAGE_BYTES / 2000)))
+    });
+    Ok(())
+}
+
 /// The next flush of a segment takes an hour.
 fn disk_hangs(scene: &mut Scene) -> Result<()> {
     let mut strace = Command::new("strace");
@@ -325,11 +350,13 @@ fn client_leaks(scene: &mut Scene) -> Result<()> {
     Ok(())
 }
 
-/// Records that are four hours old stand for as long an outage.
+/// Records that are four hours old stand for as long an outage: after a start, a segment is as old as its first one.
 fn bucket_is_away(scene: &mut Scene) -> Result<()> {
     scene.way_to_bucket.inject(|_| Some(Fault::Status(503)));
     scene.create("archive", "-p 1 -c remote.storage.enable=true")?;
-    scene.cluster.produce(&format!("archive -T {}", now_ms() - 4 * 3_600_000), "an order\n")
+    scene.cluster.produce(&format!("archive -T {}", now_ms() - 4 * 3_600_000), "an order\n")?;
+    scene.stop(1)?;
+    scene.start(1)
 }
 
 /// It stays a member and commits nothing more, while its next records are deleted.
@@ -345,9 +372,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_alert_has_a_mishap_but_the_one_that_takes_seven_hours() {
+    fn each_alert_has_a_mishap() {
         let mut alerts = declared("alert").expect("there are rules");
         alerts.retain(|alert| !MISHAPS.iter().any(|it| it.raises.contains(&alert.as_str())));
-        assert_eq!(alerts, ["KlammStorageFillsUp"]);
+        assert!(alerts.is_empty(), "{alerts:?}");
     }
 }

@@ -26,7 +26,7 @@ mod panels;
 mod prometheus;
 
 pub use alerts::Alerts;
-pub use prometheus::{Prometheus, TOOLS, Target};
+pub use prometheus::{Prometheus, Rules, TOOLS, Target};
 
 /// Where series say whose they are, as on Kubernetes: namespace and Cluster.
 const WHOSE: [&str; 2] = ["laptop", "demo"];
@@ -37,13 +37,6 @@ const TIMEOUTS: Timeouts = Timeouts { session_ms: 10_000, heartbeat_ms: 1000 };
 const PAUSE: Duration = Duration::from_millis(100);
 /// What brokers write in a minute is to fill some segments.
 const SEGMENT: (&str, &str) = ("segment.bytes", "1048576");
-
-/// Panels that may rightly be empty, and why.
-const EMPTY: &[(&str, &str)] = &[
-    ("Looks that do not end", "no look at a resource takes half a minute"),
-    ("Requests that fail", "none did"),
-    ("Refused by Kubernetes, or not answered", "nothing was"),
-];
 
 /// Starts three brokers and clients, and looks at them for so long; the pages are written into a folder.
 ///
@@ -66,7 +59,7 @@ pub fn of_three_brokers(time: Duration, folder: &Path) -> Result<()> {
     cluster.klamm(&["consume", TOPIC, "--group", "billing-service", "--count", "1000"])?;
     let mistake = cluster.klamm(&["topic", "describe", "order-plaecd"]);
     ensure!(mistake.is_err(), "there is no such topic");
-    let prometheus = Prometheus::start(&[], &targets(&cluster, WHOSE[1]))?;
+    let prometheus = Prometheus::start(&[], &targets(&cluster, WHOSE[1]), Rules::AsShipped)?;
     let begun = Instant::now();
     while begun.elapsed() < time {
         load.go_on()?;
@@ -106,22 +99,20 @@ pub fn look(
 ) -> Result<()> {
     std::fs::create_dir_all(folder)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
+    let time = (now - time.as_secs_f64(), now);
     let mut wrong = Vec::new();
     for (name, whose) in dashboards {
         let (title, panels) = panels::of(name)?;
         let mut answered = Vec::new();
         for panel in panels {
-            let answer = panel.ask(prometheus, *whose, (now - time.as_secs_f64(), now))?;
-            let known = EMPTY.iter().find(|(title, _)| *title == panel.title());
-            match known {
-                _ if panels::has_data(&answer) => {}
-                Some((empty, why)) => println!("{title}: {empty} shows nothing: {why}"),
-                None => wrong.push(format!("{title}: {} shows nothing", panel.title())),
+            let answer = panel.ask(prometheus, *whose, time)?;
+            if !panels::has_data(&answer) {
+                wrong.push(format!("{title}: {} shows nothing", panel.title()));
             }
             answered.push((panel, answer));
         }
         let file = folder.join(format!("{name}.html"));
-        std::fs::write(&file, page::html(&title, &answered))?;
+        std::fs::write(&file, page::html(&title, &answered, time))?;
         let picture = page::picture(&file, page::height(&answered))?;
         println!("{title}: {} panels, {}", answered.len(), picture.unwrap_or(file).display());
     }

@@ -19,10 +19,10 @@ const COLOURS: [&str; 8] =
     ["#3b74c2", "#e0902f", "#3d8b40", "#a352cc", "#d0443e", "#2aa5a0", "#8a6d3b", "#7a8290"];
 /// A unit of Grafana's grid, in pixels.
 const GRID: u32 = 30;
-/// The inside of a chart.
-const CHART: (f64, f64) = (400.0, 130.0);
-/// So many names stand below a chart.
-const NAMES_MAX: usize = 10;
+/// A column of it, with its gap.
+const COLUMN: f64 = 65.0;
+/// How high the inside of a chart is, and how wide its scale.
+const CHART: (f64, f64) = (170.0, 70.0);
 
 const STYLE: &str = "\
 body{margin:12px;width:1560px;font:13px sans-serif;background:#f4f5f5;color:#222}\
@@ -30,11 +30,11 @@ h1{font-size:18px}main{display:grid;grid-template-columns:repeat(24,1fr);gap:6px
 section{background:#fff;border:1px solid #ddd;padding:6px;overflow:hidden}\
 h2{font-size:13px;margin:0 0 4px}\
 .row{background:none;border:none;padding:2px}.row h2{font-size:15px}\
-.tile{color:#fff}.tile p{font-size:26px;margin:8px 0;text-align:center}svg{width:100%;height:140px}\
-small{color:#555}small b{font-weight:normal}td,th{text-align:left;padding:1px 8px 1px 0}";
+.tile{color:#fff}.tile p{font-size:30px;margin:30px 0;text-align:center}svg{display:block;font-size:11px;fill:#666}\
+small{color:#555}small span{white-space:nowrap;margin-right:8px}td,th{text-align:left;padding:3px 18px 3px 0}";
 
-/// The page of a dashboard.
-pub(super) fn html(title: &str, panels: &[(Panel, Answer)]) -> String {
+/// The page of a dashboard, whose charts go from one time to another, in seconds since 1970.
+pub(super) fn html(title: &str, panels: &[(Panel, Answer)], time: (f64, f64)) -> String {
     let mut body = String::new();
     for (panel, answer) in panels {
         let at = |name: &str| panel.number(&format!("/gridPos/{name}")).unwrap_or(0.0);
@@ -52,7 +52,7 @@ pub(super) fn html(title: &str, panels: &[(Panel, Answer)]) -> String {
                 ("tile", format!(";background:{colour}"), format!("<p>{}</p>", safe(&text)))
             }
             "table" => ("table", String::new(), table(panel, answer)),
-            _ => ("chart", String::new(), chart(panel, answer)),
+            _ => ("chart", String::new(), chart(panel, answer, time)),
         };
         let (about, name) = (safe(panel.text("/description")), safe(panel.title()));
         body += &format!(r#"<section class="{class}" style="{place}{more}" title="{about}">"#);
@@ -100,7 +100,7 @@ pub(super) fn height(panels: &[(Panel, Answer)]) -> u32 {
 fn tile(panel: &Panel, answer: &Answer) -> (String, String) {
     let mut all = answer.iter().flat_map(|(_, series)| series).flat_map(Series::points);
     let Some((_, value)) = all.next_back() else {
-        return ("#999".to_owned(), "nothing".to_owned());
+        return ("#999".to_owned(), "not known".to_owned());
     };
     let mut steps = panel.list("/fieldConfig/defaults/thresholds/steps").iter();
     let reached = steps.rfind(|step| step["value"].as_f64().is_none_or(|from| value >= from));
@@ -118,7 +118,9 @@ fn tile(panel: &Panel, answer: &Answer) -> (String, String) {
 }
 
 fn table(panel: &Panel, answer: &Answer) -> String {
-    let series: Vec<&Series> = answer.iter().flat_map(|(_, series)| series).collect();
+    let mut series: Vec<&Series> = answer.iter().flat_map(|(_, series)| series).collect();
+    let value = |of: &Series| of.points().last().map_or(0.0, |(_, value)| *value);
+    series.sort_by(|a, b| value(b).total_cmp(&value(a)));
     let heading = panel.text("/transformations/0/options/renameByName/Value");
     let names = series.first().into_iter().flat_map(|it| it.metric.keys());
     let mut html = "<table><tr>".to_owned();
@@ -126,44 +128,51 @@ fn table(panel: &Panel, answer: &Answer) -> String {
     html += &format!("<th>{}</th></tr>", safe(heading));
     for one in series {
         let cells = one.metric.values().map(|value| format!("<td>{}</td>", safe(value)));
-        let value = one.points().last().map_or(String::new(), |(_, it)| told(*it, unit(panel)));
+        let value = if heading.is_empty() { String::new() } else { told(value(one), unit(panel)) };
         html += &format!("<tr>{}<td>{value}</td></tr>", cells.collect::<String>());
     }
     html + "</table>"
 }
 
-fn chart(panel: &Panel, answer: &Answer) -> String {
+fn chart(panel: &Panel, answer: &Answer, (start, end): (f64, f64)) -> String {
     let lines: Vec<(String, Vec<(f64, f64)>)> = answer
         .iter()
         .flat_map(|(legend, all)| all.iter().map(move |it| (named(legend, it), it.points())))
         .filter(|(_, points)| !points.is_empty())
         .collect();
-    let points = || lines.iter().flat_map(|(_, points)| points);
-    let (start, end) =
-        points().fold((f64::MAX, f64::MIN), |(start, end), (at, _)| (start.min(*at), end.max(*at)));
-    let top = points().map(|(_, value)| *value).fold(0.0, f64::max);
-    let (width, height) = CHART;
-    let view = format!("0 -10 {width} {}", height + 12.0);
-    let frame = format!("M0 {height}H{width}M0 0H{width}");
-    let mut svg = format!(r#"<svg viewBox="{view}" preserveAspectRatio="none">"#);
-    svg += &format!(r##"<path d="{frame}" stroke="#ddd"/>"##);
-    let mut names = String::new();
+    let most = lines.iter().flat_map(|(_, points)| points).map(|(_, it)| *it).fold(0.0, f64::max);
+    let top = round_above(most);
+    let (height, left) = CHART;
+    let width = panel.number("/gridPos/w").unwrap_or(0.0) * COLUMN - left - 24.0;
+    let view = format!("-{left} -10 {} {}", width + left, height + 30.0);
+    let mut svg = format!(r#"<svg viewBox="{view}" text-anchor="end">"#);
+    for share in [0.0, 0.5, 1.0] {
+        let (y, value) = (height * (1.0 - share), told(top * share, unit(panel)));
+        svg += &format!(r##"<path d="M0 {y}H{width}" stroke="#e4e4e4"/>"##);
+        svg += &format!(r#"<text x="-6" y="{y}" dy="4">{value}</text>"#);
+    }
+    let ago = told((end - start).round(), "s");
+    svg += &format!(r#"<text y="{height}" dy="14" text-anchor="start">{ago} ago</text>"#);
+    svg += &format!(r#"<text x="{width}" y="{height}" dy="14">now</text>"#);
     let place = |(at, value): &(f64, f64)| {
-        let x = (at - start) / (end - start).max(1.0) * width;
-        let y = height - value / top.max(f64::MIN_POSITIVE) * height;
-        format!("{x:.1},{y:.1}")
+        format!("{:.1},{:.1}", (at - start) / (end - start) * width, height - value / top * height)
     };
-    for ((_, points), colour) in lines.iter().zip(COLOURS.iter().cycle()) {
-        let places: Vec<String> = points.iter().map(place).collect();
-        let stroke = format!(r#"stroke="{colour}" vector-effect="non-scaling-stroke""#);
-        svg += &format!(r#"<polyline points="{}" fill="none" {stroke}/>"#, places.join(" "));
+    let mut names = Vec::new();
+    for ((name, points), colour) in lines.iter().zip(COLOURS.iter().cycle()) {
+        let places = points.iter().map(place).collect::<Vec<_>>().join(" ");
+        svg += &format!(
+            r#"<polyline points="{places}" fill="none" stroke="{colour}" stroke-width="1.5"/>"#
+        );
+        names.push(format!(r#"<span><b style="color:{colour}">&#9632;</b> {}</span>"#, safe(name)));
     }
-    for ((name, points), colour) in lines.iter().zip(COLOURS.iter().cycle()).take(NAMES_MAX) {
-        let last = points.last().map_or(0.0, |(_, value)| *value);
-        let last = told(last, unit(panel));
-        names += &format!(r#"<b style="color:{colour}">&#9632;</b> {} {last} &nbsp;"#, safe(name));
-    }
-    format!("<small>to {}</small>{svg}</svg><small>{names}</small>", told(top, unit(panel)))
+    format!("{svg}</svg><small>{}</small>", names.join(" "))
+}
+
+/// Where a scale ends that has room for this value, and a round middle.
+fn round_above(value: f64) -> f64 {
+    let value = if value > 0.0 { value } else { 1.0 };
+    let step = 2.0 * 10_f64.powf(value.log10().floor());
+    ((value / step).floor() + 1.0) * step
 }
 
 fn unit(panel: &Panel) -> &str {
@@ -184,7 +193,7 @@ fn told(value: f64, unit: &str) -> String {
         "percentunit" => format!("{} %", short(value * 100.0)),
         "bytes" => scaled(value, 1024.0, ["B", "KiB", "MiB", "GiB", "TiB"]),
         "Bps" => scaled(value, 1000.0, ["B/s", "kB/s", "MB/s", "GB/s", "TB/s"]),
-        "reqps" | "cps" => format!("{} /s", short(value)),
+        "reqps" | "cps" | "ops" => format!("{} /s", short(value)),
         "currencyUSD" => format!("$ {value:.2}"),
         "s" if value < 1.0 => format!("{} ms", short(value * 1000.0)),
         "s" if value >= 86_400.0 => format!("{} days", short(value / 86_400.0)),

@@ -25,11 +25,44 @@ const PACKAGES: [&str; 2] = [
 ];
 /// Rules and their tests, in the chart.
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/klamm-operator/rules");
+const FILES: [&str; 2] = ["brokers.yaml", "operator.yaml"];
 /// Where people are told how a Prometheus finds pods.
 const PAGE: &str = include_str!("../../../docs/operations/monitor.md");
 const READY_LIMIT: Duration = Duration::from_secs(30);
 /// How often it reads metrics and looks at its rules: a minute is to be enough for all.
 const EVERY: &str = "2s";
+
+/// Alerts that no trial can wait for, and their times with minutes for hours. The last one needs a fault in the operator
+/// to come to its own. What they do with their own times, the rules' tests show.
+const HASTENED: [(&str, &[(&str, &str)]); 3] = [
+    ("KlammStorageFillsUp", &[("6h", "6m"), ("1h", "1m"), ("24 * 3600", "24 * 60")]),
+    ("KlammChangeStuck", &[("6h", "6m")]),
+    ("KlammReconcileStuck", &[("900", "15")]),
+];
+
+/// Which rules a Prometheus knows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// The chart's.
+    AsShipped,
+    /// The same, but that three of them go sixty times as fast.
+    Hastened,
+}
+
+impl Rules {
+    /// What one of the chart's files is then.
+    fn file(self, name: &str) -> Result<String> {
+        let text = std::fs::read_to_string(format!("{RULES}/{name}")).context(RULES)?;
+        let rules = text.split_inclusive("- alert: ").map(|rule| {
+            let own = HASTENED
+                .iter()
+                .filter(|(name, _)| self == Self::Hastened && rule.starts_with(name));
+            own.flat_map(|(_, times)| *times)
+                .fold(rule.to_owned(), |rule, (slow, fast)| rule.replace(slow, fast))
+        });
+        Ok(rules.collect())
+    }
+}
 
 /// Whose metrics are read.
 pub struct Target {
@@ -62,7 +95,7 @@ pub struct Prometheus {
 /// # Errors
 /// When there are no rules.
 pub(super) fn declared(kind: &str) -> Result<Vec<String>> {
-    let text = std::fs::read_to_string(format!("{RULES}/brokers.yaml")).context(RULES)?;
+    let text = Rules::AsShipped.file("brokers.yaml")?;
     let names = text.lines().filter_map(|line| line.trim().strip_prefix(&format!("- {kind}: ")));
     Ok(names.map(str::to_owned).collect())
 }
@@ -109,10 +142,9 @@ impl Prometheus {
     /// With its words, if a rule is wrong or an alert does not do what its test says.
     pub fn check_rules() -> Result<()> {
         let promtool = Self::build()?.join("promtool");
-        for (what, names) in [
-            ("check", ["brokers.yaml", "operator.yaml"]),
-            ("test", ["brokers_test.yaml", "operator_test.yaml"]),
-        ] {
+        for (what, names) in
+            [("check", FILES), ("test", ["brokers_test.yaml", "operator_test.yaml"])]
+        {
             let mut command = Command::new(&promtool);
             cache::run(command.args([what, "rules"]).args(names).current_dir(RULES))?;
         }
@@ -123,29 +155,29 @@ impl Prometheus {
     ///
     /// # Errors
     /// When it cannot be built, or does not answer in time.
-    pub fn start(prefix: &[OsString], targets: &[Target]) -> Result<Self> {
+    pub fn start(prefix: &[OsString], targets: &[Target], rules: Rules) -> Result<Self> {
         let target = |it: &Target| json!({ "targets": [it.address], "labels": it.labels });
         let targets: Vec<_> = targets.iter().map(target).collect();
         // JSON is YAML as well.
         let job = json!({ "job_name": "klamm", "static_configs": targets });
-        Self::with_job(prefix, &format!("  - {job}\n"))
+        Self::with_job(prefix, &format!("  - {job}\n"), rules)
     }
 
     /// Starts it beside a Kubernetes, whose pods it finds by the job of `docs/operations/monitor.md`.
     ///
     /// # Errors
     /// As [`Self::start`].
-    pub fn discovering(site: &Site) -> Result<Self> {
+    pub fn discovering(site: &Site, rules: Rules) -> Result<Self> {
         let job =
             PAGE.split("scrape_configs:\n").nth(1).and_then(|rest| rest.split_once("rule_files:"));
         let (job, _) = job.context("the page has a job")?;
         let kubeconfig = cache::run(site.command("printenv").arg("KUBECONFIG"))?;
         let from_outside = format!("role: pod, kubeconfig_file: {}", json!(kubeconfig.trim()));
-        Self::with_job(site.prefix(), &job.replace("role: pod", &from_outside))
+        Self::with_job(site.prefix(), &job.replace("role: pod", &from_outside), rules)
     }
 
     /// Starts it with this item of `scrape_configs`.
-    fn with_job(prefix: &[OsString], job: &str) -> Result<Self> {
+    fn with_job(prefix: &[OsString], job: &str, rules: Rules) -> Result<Self> {
         let (folder, tools) =
             (tempfile::Builder::new().prefix("klamm-prometheus-").tempdir()?, Self::build()?);
         let address = format!("127.0.0.1:{}", free_port()?);
@@ -153,9 +185,11 @@ impl Prometheus {
         let global = json!({
             "scrape_interval": EVERY, "scrape_timeout": EVERY, "evaluation_interval": EVERY,
         });
-        let rules = json!([format!("{RULES}/brokers.yaml"), format!("{RULES}/operator.yaml")]);
+        for name in FILES {
+            std::fs::write(folder.path().join(name), rules.file(name)?)?;
+        }
         let config =
-            format!("global: {global}\nrule_files: {rules}\nscrape_configs:\n{job}  - {own}\n");
+            format!("global: {global}\nrule_files: {FILES:?}\nscrape_configs:\n{job}  - {own}\n");
         let file = folder.path().join("prometheus.yml");
         std::fs::write(&file, config)?;
         let mut command = Command::new(tools.join("prometheus"));

@@ -15,11 +15,12 @@ use super::pages::Person;
 use super::{klamm, tiers, topic, until_whole};
 use crate::cache;
 use crate::kube::store::Store;
-use crate::monitoring::{self, Alerts, Prometheus, Target};
+use crate::monitoring::{self, Alerts, Prometheus, Rules, Target};
 use crate::s3::OWNER;
 
 mod mishaps;
 mod report;
+mod shop;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -59,8 +60,6 @@ pub(super) const ALL: &[Scenario] = &[
 /// Where the kinds are.
 const MODULE: &str = "github.com/prometheus-operator/prometheus-operator@v0.93.0";
 const KINDS: [&str; 2] = ["podmonitors", "prometheusrules"];
-/// How long brokers and operator are watched.
-const WATCHED: Duration = Duration::from_secs(90);
 /// Where the pages are written.
 const PAGES: &str = "target/dashboards/kubernetes";
 const HOUR: Duration = Duration::from_secs(3600);
@@ -109,18 +108,27 @@ fn is_seen(stage: &mut Stage<'_>) -> Result<()> {
     // One that cannot be had: there is something to tell.
     stage.apply(&topic("too-wide", "partitions: 1, replicas: 9"))?;
     let witness = Witness::begin(stage)?;
-    let targets = targets(stage, &monitor)?;
+    let shown = shows_all(stage, &monitor);
+    // In any case: its clients would go on through all later scenarios.
+    shown.and(witness.end().map(drop))
+}
+
+/// Gives each panel something to show, and looks.
+fn shows_all(stage: &Stage<'_>, monitor: &Value) -> Result<()> {
+    let targets = targets(stage, monitor)?;
     ensure!(targets.len() == 4, "{} pods are found", targets.len());
-    let prometheus = Prometheus::start(site.prefix(), &targets)?;
+    let prometheus = Prometheus::start(stage.site().prefix(), &targets, Rules::AsShipped)?;
+    prometheus.until_it_sees(targets.len())?;
+    let begun = Instant::now();
+    shop::tell_story(stage)?;
     // A reader of old records, which then falls behind.
     tiers::until_alone(stage, witness::TOPIC, 0)?;
     klamm(stage, &["consume", witness::TOPIC, "--group", "billing", "--count", "1000"])?;
-    std::thread::sleep(WATCHED);
+    mishaps::make_slowly(stage)?;
     let demo = [stage.namespace(), "demo"];
     let dashboards = [("cluster", demo), ("topics", demo), ("operator", [OPERATOR, ""])];
-    let looked = monitoring::look(&prometheus, &dashboards, WATCHED, Path::new(PAGES));
-    witness.end()?;
-    looked.and_then(|()| Alerts::of(&prometheus).wait(Duration::ZERO))
+    monitoring::look(&prometheus, &dashboards, begun.elapsed(), Path::new(PAGES))?;
+    Alerts::of(&prometheus).wait(Duration::ZERO)
 }
 
 /// Three brokers with a bucket, and the witness' topic.
@@ -131,7 +139,7 @@ fn prepare(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 fn healthy_hour(stage: &mut Stage<'_>) -> Result<()> {
-    let prometheus = Prometheus::discovering(stage.site())?;
+    let prometheus = Prometheus::discovering(stage.site(), Rules::AsShipped)?;
     prepare(stage)?;
     let (begun, witness) = (Instant::now(), Witness::begin(stage)?);
     // Early: alerts that wait for half an hour have that long to take it amiss.
