@@ -4,7 +4,7 @@ use super::panel::{
     Dashboard, FEW, NONE, Panel, Row, SHARE, Step, by_broker, rate, rate_by_broker,
 };
 
-/// Clients are refused, or nobody takes over: 2. One more loss would come to that: 1.
+/// Clients are refused, or nobody takes over: 2. One more loss would come to that: 1. No broker says: 4.
 const IS_SAFE: &str = "
     2 * clamp_max(
       (sum(klamm_under_min_isr_partitions{of}) > bool 0)
@@ -12,9 +12,14 @@ const IS_SAFE: &str = "
       + (sum(klamm_active_controller{of}) < bool 1), 1)
     + clamp_max(
       (sum(klamm_under_replicated_partitions{of}) > bool 0)
-      + ((max(klamm_cluster_brokers{of,state=\"fenced\"}) or vector(0)) > bool 0), 1)";
-const SAFETY: &[Step] =
-    &[(0.0, "green", "yes"), (1.0, "orange", "until the next loss"), (2.0, "red", "no")];
+      + ((max(klamm_cluster_brokers{of,state=\"fenced\"}) or vector(0)) > bool 0), 1)
+    or vector(4)";
+const SAFETY: &[Step] = &[
+    (0.0, "green", "yes"),
+    (1.0, "orange", "until the next loss"),
+    (2.0, "red", "no"),
+    (4.0, "red", "nobody answers"),
+];
 
 /// Of what brokers may store, how much they do.
 const STORED: &str = "max without (by) (
@@ -44,21 +49,21 @@ fn safety() -> Row {
         )
         .judged(SAFETY),
         Panel::tile(
-            "Offline",
+            "Offline partitions",
             "short",
             "Partitions that can neither be written nor read: all brokers that have them are away.",
             "max(klamm_cluster_offline_partitions{of})",
         )
         .judged(NONE),
         Panel::tile(
-            "Refuse writes",
+            "Under min ISR",
             "short",
             "Partitions with fewer replicas in sync than min.insync.replicas asks for.",
             "sum(klamm_under_min_isr_partitions{of})",
         )
         .judged(NONE),
         Panel::tile(
-            "Lack a replica",
+            "Under-replicated",
             "short",
             "Partitions of which a replica is not in sync. In a restart that is usual.",
             "sum(klamm_under_replicated_partitions{of})",
@@ -79,7 +84,7 @@ fn safety() -> Row {
         )
         .judged(SHARE),
         Panel::tile(
-            "Furthest behind",
+            "Largest group lag",
             "s",
             "Age of the oldest record that a group has yet to read.",
             "max(klamm_group_lag_seconds{of})",
@@ -127,7 +132,7 @@ fn requests() -> Row {
         rate(klamm_request_duration_seconds_bucket{of,api=~\"Produce|Fetch|Metadata|OffsetCommit\"}[$__rate_interval])))";
     let panels = vec![
         Panel::lines(
-            "Slowest of a hundred",
+            "Latency, p99",
             "s",
             "99 of 100 requests take less. Waiting for records does not count.",
             "{{api}}",
@@ -178,7 +183,7 @@ fn brokers() -> Row {
         klamm_broker_info{of} * on (namespace, pod, instance) group_left (version)
         max by (namespace, pod, instance, version) (klamm_build_info{of}))";
     let panels = vec![
-        Panel::table("Who is who", "short", "The brokers that are heard of now.", "there", who),
+        Panel::table("Who is who", "short", "The brokers that are heard of now.", "", who),
         Panel::lines(
             "Partitions led",
             "short",
@@ -194,7 +199,7 @@ fn brokers() -> Row {
             by_broker("klamm_process_resident_memory_bytes{of}"),
         ),
         Panel::lines(
-            "Processor",
+            "Cores busy",
             "short",
             "Cores that are busy.",
             "broker {{broker}}",
@@ -282,7 +287,7 @@ fn disks() -> Row {
         )
         .judged(SHARE),
         Panel::lines(
-            "Slowest flush of a hundred",
+            "Flush time, p99",
             "s",
             "Time until what was written is on disk for good. What is acknowledged after that waits for it.",
             "broker {{broker}}",
@@ -302,7 +307,7 @@ fn disks() -> Row {
 fn bucket() -> Row {
     let panels = vec![
         Panel::lines(
-            "Oldest record that is not there",
+            "Oldest record not yet copied",
             "s",
             "What would be lost with all disks. It grows until a segment is closed and copied: an hour, unless \
              klamm.remote.copy.max.lag.ms says otherwise.",

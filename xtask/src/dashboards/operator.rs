@@ -25,10 +25,10 @@ fn work() -> Row {
     };
     let panels = vec![
         Panel::tile(
-            "Is somebody at work?",
+            "Does an operator lead?",
             "short",
             "One of several operators leads. Without one brokers serve on, and nothing that is declared is carried out.",
-            "max(klamm_operator_leader{of})",
+            "max(klamm_operator_leader{of}) or vector(0)",
         )
         .judged(LEADS)
         .wide(4),
@@ -57,14 +57,14 @@ fn work() -> Row {
         .judged(FEW)
         .wide(4),
         Panel::tile(
-            "Waiting",
+            "Resources in the queue",
             "short",
             "Resources that have changed and were not looked at yet.",
             "max(klamm_operator_queue_depth{of})",
         )
         .wide(4),
         Panel::tile(
-            "Cannot be seen",
+            "Watches that fail",
             "short",
             "Watches that have shown nothing yet: a right is missing, or a kind.",
             "max(klamm_operator_silent_watches{of})",
@@ -75,7 +75,7 @@ fn work() -> Row {
             "What is not as it should be",
             "short",
             "Conditions of resources. `kubectl describe` says more of each.",
-            "holds",
+            "",
             "max by (resource, type, reason) (klamm_operator_condition{of})",
         )
         .wide(16),
@@ -95,21 +95,21 @@ fn looks() -> Row {
         rate(klamm_operator_reconcile_duration_seconds_bucket{of}[$__rate_interval])))";
     let panels = vec![
         Panel::lines(
-            "Looks at resources",
+            "Reconciles",
             "cps",
             "`settled`: as declared, or refused. `soon`: on its way. `retry`: a step failed, or brokers do not answer.",
             "{{kind}} {{result}}",
             ["sum by (kind, result) (", &rate("klamm_operator_reconciles_total"), ")"].concat(),
         ),
         Panel::lines(
-            "Slowest look of a hundred",
+            "Reconcile time, p99",
             "s",
             "With all that is done in it.",
             "{{kind}}",
             slowest,
         ),
         Panel::lines(
-            "Looks that do not end",
+            "Reconciles that do not end",
             "s",
             "Those that have gone on for half a minute.",
             "{{resource}}",
@@ -140,7 +140,7 @@ fn requests() -> Row {
             refused,
         ),
         Panel::lines(
-            "Slowest answer of a hundred by brokers",
+            "Latency of brokers, p99",
             "s",
             "Brokers that are away answer nobody.",
             "{{api}}",
@@ -161,7 +161,7 @@ fn process() -> Row {
         )
         .wide(12),
         Panel::lines(
-            "Processor",
+            "Cores busy",
             "short",
             "Cores that are busy.",
             "{{pod}}",

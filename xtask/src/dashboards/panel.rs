@@ -80,7 +80,7 @@ impl Panel {
         Self::new((title, unit, about), Shape::Lines, 8, (legend, query.into()))
     }
 
-    /// What there is now, a line for each. The heading of the values stands for their unit's name.
+    /// What there is now, a line for each, the largest value first. Values without a heading are not shown.
     pub(super) fn table(
         title: &'static str,
         unit: &'static str,
@@ -153,8 +153,9 @@ impl Panel {
             "options": self.options(),
         });
         if self.shape == Shape::Table {
-            let names = json!({ "Value": self.queries[0].0 });
-            let tidy = json!({ "excludeByName": { "Time": true }, "renameByName": names });
+            let heading = self.queries[0].0;
+            let hidden = json!({ "Time": true, "Value": heading.is_empty() });
+            let tidy = json!({ "excludeByName": hidden, "renameByName": { "Value": heading } });
             panel["transformations"] = json!([{ "id": "organize", "options": tidy }]);
         }
         panel
@@ -170,12 +171,17 @@ impl Panel {
             let result = json!({ "text": text, "color": colour });
             json!({ "type": "range", "options": { "from": from, "to": to, "result": result } })
         };
+        // Else what nobody tells has the colour of the first step, and looks well.
+        let grey =
+            json!({ "match": "null+nan", "result": { "text": "not known", "color": "gray" } });
+        let unknown =
+            (self.shape == Shape::Tile).then(|| json!({ "type": "special", "options": grey }));
         let mut field = json!({
             "unit": self.unit,
             "min": 0,
             "noValue": "nothing",
             "thresholds": { "mode": "absolute", "steps": steps },
-            "mappings": words.map(word).collect::<Vec<_>>(),
+            "mappings": words.map(word).chain(unknown).collect::<Vec<_>>(),
         });
         if self.shape == Shape::Lines {
             let limits = if self.steps.len() > 1 { "dashed" } else { "off" };
@@ -201,7 +207,10 @@ impl Panel {
                 "legend": { "displayMode": "list", "placement": "bottom", "showLegend": true },
                 "tooltip": { "mode": "multi", "sort": "desc" },
             }),
-            Shape::Table => json!({ "showHeader": true }),
+            Shape::Table => json!({
+                "showHeader": true,
+                "sortBy": [{ "displayName": self.queries[0].0, "desc": true }],
+            }),
         }
     }
 }

@@ -26,14 +26,14 @@ pub(super) fn dashboard() -> Dashboard {
 fn behind() -> Row {
     let panels = vec![
         Panel::tile(
-            "Furthest behind",
+            "Largest group lag",
             "s",
             "Age of the oldest record that a group has yet to read.",
             "max(klamm_group_lag_seconds{of})",
         )
         .wide(4),
         Panel::tile(
-            "Yet to be read",
+            "Records yet to be read",
             "short",
             "Records between what groups have committed and the ends of their topics.",
             "sum(klamm_group_lag_records{of})",
@@ -41,7 +41,7 @@ fn behind() -> Row {
         .wide(4),
         Panel::tile("Groups", "short", "Groups that there are.", "sum(klamm_groups{of})").wide(4),
         Panel::tile(
-            "Without members",
+            "Groups without members",
             "short",
             "Groups that nobody reads for now.",
             "sum(klamm_groups{of,state=\"Empty\"})",
@@ -56,7 +56,7 @@ fn behind() -> Row {
         .judged(FEW)
         .wide(4),
         Panel::tile(
-            "Not known",
+            "Lags not known",
             "short",
             "Groups and topics whose lag is not known: a partition has no leader, or one that does not answer.",
             "sum(klamm_group_lags_unknown{of})",
@@ -73,7 +73,7 @@ fn groups() -> Row {
     };
     let panels = vec![
         Panel::table(
-            "The last ones",
+            "Furthest behind",
             "s",
             "The twenty that are furthest behind, by the age of the oldest record that they have yet to read.",
             "behind",
