@@ -21,6 +21,7 @@ use crate::platform::Platform;
 mod metrics;
 mod pods;
 mod volumes;
+mod writes;
 
 /// An operator of one Cluster `demo` in the namespace `shop`.
 struct Bench {

@@ -2,6 +2,8 @@
 //!
 //! Only the holder of the lease writes: each write asks whether it holds it still. An object of ours is applied with
 //! force, since nobody else has a say in it; a person's resource gets its status and its finalizer, and nothing else.
+//!
+//! At most [`AT_ONCE`] are under way; others wait, in the order in which they came.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -12,26 +14,31 @@ use kube::{Api, Client};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::cache::Watched;
 use super::watch::resource;
-use super::{FINALIZER, PlatformError, render};
+use super::{FINALIZER, PlatformError, SIDE_BY_SIDE, render};
 
 /// Who wrote a field, by Kubernetes' books.
 const MANAGER: &str = "klamm";
 /// The same of statuses.
 const STATUS_MANAGER: &str = "klamm-status";
+/// How many requests may be under way, of all Clusters together. The API server puts all of one account in one queue, so the
+/// lease is renewed behind them. More than one Cluster can have: what hangs in one holds up no other.
+pub(super) const AT_ONCE: usize = SIDE_BY_SIDE + 4;
 
 /// The way to write.
 pub(super) struct Writer {
     client: Client,
     /// Whether we hold the lease.
     may_write: Rc<dyn Fn() -> bool>,
+    turns: Semaphore,
 }
 
 impl Writer {
     pub(super) fn new(client: Client, may_write: Rc<dyn Fn() -> bool>) -> Self {
-        Self { client, may_write }
+        Self { client, may_write, turns: Semaphore::new(AT_ONCE) }
     }
 
     /// Makes an object of ours as it should be, and gives the version that it has then; `live` is what is known to be there.
@@ -47,13 +54,16 @@ impl Writer {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let found = match live {
             Some(_) => None,
-            None => api.get_opt(name).await.map_err(|error| told(kind, name, &error))?,
+            None => {
+                let _turn = self.turn().await;
+                api.get_opt(name).await.map_err(|error| told(kind, name, &error))?
+            }
         };
         let found = found.and_then(|found| serde_json::to_value(found).ok());
         if let Some(found) = live.or(found.as_ref()).filter(|found| !is_ours(object, found)) {
             return Err(taken(object, found));
         }
-        self.ask()?;
+        let _turn = self.turn_to_write().await?;
         let applied = api.patch(name, &parameters, &Patch::Apply(object)).await;
         let applied = applied.map_err(|error| told(kind, name, &error))?;
         tracing::info!(resource = %named(object), "applied");
@@ -87,7 +97,7 @@ impl Writer {
     /// Changes some fields of an object of ours.
     async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
-        self.ask()?;
+        let _turn = self.turn_to_write().await?;
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let parameters =
             PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
@@ -112,7 +122,7 @@ impl Writer {
 
     async fn delete_within(&self, object: &Value, grace: Option<u32>) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
-        self.ask()?;
+        let _turn = self.turn_to_write().await?;
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         let uid = object["metadata"]["uid"].as_str().map(str::to_owned);
         let parameters = DeleteParams {
@@ -133,7 +143,7 @@ impl Writer {
     /// Writes the status that `resource` carries; gives the resource as it is then.
     pub(super) async fn status(&self, resource: &Resource) -> Result<Resource, PlatformError> {
         let key = resource.key();
-        self.ask()?;
+        let _turn = self.turn_to_write().await?;
         match resource {
             Resource::Cluster(it) => {
                 let written = self.patch_status::<Cluster>(&key, &it.status).await?;
@@ -172,6 +182,7 @@ impl Writer {
     /// Whether a Cluster is there, and nobody has deleted it.
     pub(super) async fn stays(&self, cluster: &Key) -> Result<bool, PlatformError> {
         let api: Api<Cluster> = Api::namespaced(self.client.clone(), &cluster.namespace);
+        let _turn = self.turn().await;
         let found = api.get_opt(&cluster.name).await;
         let found = found.map_err(|error| told(cluster.kind.as_str(), &cluster.name, &error))?;
         Ok(found.is_some_and(|it| it.metadata.deletion_timestamp.is_none()))
@@ -184,7 +195,7 @@ impl Writer {
         is_wanted: bool,
     ) -> Result<(), PlatformError> {
         let key = resource.key();
-        self.ask()?;
+        let _turn = self.turn_to_write().await?;
         let others = resource.meta().finalizers.iter().flatten().filter(|it| *it != FINALIZER);
         let mut finalizers: Vec<String> = others.cloned().collect();
         if is_wanted {
@@ -211,10 +222,16 @@ impl Writer {
         }
     }
 
-    /// Whether a write may be made.
-    fn ask(&self) -> Result<(), PlatformError> {
+    /// Waits until one more request may be under way.
+    async fn turn(&self) -> SemaphorePermit<'_> {
+        self.turns.acquire().await.expect("nobody closes it")
+    }
+
+    /// The same of a write. The lease is looked at afterwards: it may have ended meanwhile.
+    async fn turn_to_write(&self) -> Result<SemaphorePermit<'_>, PlatformError> {
+        let turn = self.turn().await;
         match (self.may_write)() {
-            true => Ok(()),
+            true => Ok(turn),
             false => Err(PlatformError::Failed("another operator holds the lease".to_owned())),
         }
     }
