@@ -10,6 +10,9 @@
 //!
 //! A Topic at which a look found nothing to do or to tell is *at rest*. When its time comes it is passed over, unless its
 //! resource has changed or the brokers say that its topic has.
+//!
+//! A pass looks at no more than [`LOOKS_MAX`] Topics and groups, first those that were named or are new, then those that have
+//! waited longest. So a Cluster, and what a person has just changed, do not wait for thousands of others.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +36,8 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_LONGEST: Duration = Duration::from_secs(30);
 /// How soon something that is on its way is looked at again.
 const SOON: Duration = Duration::from_millis(500);
+/// How many Topics and groups one pass looks at: what takes some seconds where all are new.
+pub const LOOKS_MAX: usize = 256;
 
 /// What a pass did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +48,8 @@ pub struct Pass {
     pub steps: usize,
     /// How many statuses were written.
     pub written: usize,
+    /// How many resources are due, and left for the next passes.
+    pub left: usize,
     /// How long until the next resource is due.
     pub next: Duration,
 }
@@ -114,10 +121,12 @@ impl Reconciler {
         Self { platform, cluster: Some(cluster), schedule: BTreeMap::new(), news: BTreeMap::new() }
     }
 
-    /// Looks at every resource: Clusters first, then Topics and ConsumerGroups, several side by side.
+    /// Has every resource looked at: Clusters first, then Topics and ConsumerGroups, several side by side.
     pub fn reconcile_all(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
+        // Without news none stays at rest; those that were left by the passes before stay ahead.
         self.news.clear();
-        Box::pin(self.pass(now, |_| true))
+        self.schedule.values_mut().for_each(|it| it.due = it.due.min(now.tick));
+        self.reconcile_due(now)
     }
 
     /// Looks at the resources whose time has come.
@@ -125,7 +134,7 @@ impl Reconciler {
         Box::pin(self.pass(now, |_| false))
     }
 
-    /// Looks at these resources, and at those whose time has come.
+    /// Has these resources looked at, and those whose time has come.
     pub fn reconcile_some<'a>(
         &'a mut self,
         keys: &'a BTreeSet<Key>,
@@ -145,10 +154,12 @@ impl Reconciler {
         for (key, resource) in listed {
             let mut schedule = before.remove(key).unwrap_or_default();
             let is_same = |it: &Rc<Resource>| Rc::ptr_eq(it, resource) || it == resource;
-            schedule.at_rest.take_if(|it| is_named(key) || !is_same(it));
+            if is_named(key) || schedule.at_rest.as_ref().is_some_and(|it| !is_same(it)) {
+                (schedule.at_rest, schedule.due) = (None, Duration::ZERO);
+            }
             if schedule.at_rest.is_some() {
                 resting.push((key, resource, schedule));
-            } else if !is_named(key) && schedule.due > now.tick {
+            } else if schedule.due > now.tick {
                 self.schedule.insert(key.clone(), schedule);
             } else if key.kind == Kind::Cluster {
                 clusters.push((key, resource, schedule));
@@ -169,12 +180,21 @@ impl Reconciler {
         for (key, resource, mut schedule) in resting {
             if seen.contains_key(&cluster_of(resource)) {
                 if self.has_news(resource) {
-                    others.push((key, resource, Schedule { at_rest: None, ..schedule }));
+                    others.push((
+                        key,
+                        resource,
+                        Schedule { at_rest: None, due: now.tick, ..schedule },
+                    ));
                     continue;
                 }
                 schedule.due = now.tick + limits.resync_every;
             }
             self.schedule.insert(key.clone(), schedule);
+        }
+        others.sort_by_key(|(_, _, schedule)| schedule.due);
+        for (key, _, schedule) in others.drain(LOOKS_MAX.min(others.len())..) {
+            self.schedule.insert(key.clone(), schedule);
+            pass.left += 1;
         }
         let looks = others.into_iter().map(|(key, resource, mut schedule)| {
             let cluster = cluster_of(resource);
@@ -221,7 +241,7 @@ impl Reconciler {
     /// Whether what a resource is about may have changed, by what its brokers have said last.
     fn has_news(&self, resource: &Resource) -> bool {
         let Resource::Topic(topic) = resource else { return true };
-        self.news.get(&cluster_of(resource)).is_none_or(|news| news.is_about(&topic.topic_name()))
+        self.news.get(&cluster_of(resource)).is_none_or(|news| news.is_about(topic))
     }
 
     fn note(&mut self, key: &Key, mut schedule: Schedule, look: &Look, now: Now, pass: &mut Pass) {

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use model::{Fault, ModelTopic, Place, at, run, settle};
 use operator::Reconciler;
+use operator::reconcile::LOOKS_MAX;
 
 fn topic(name: &str, spec: &str) -> String {
     format!(
@@ -478,6 +479,9 @@ fn topics_at_rest_are_looked_at_only_for_a_reason() {
 
     place.apply(&topic("orders", &SPEC.replace('3', "4")));
     assert_eq!(looks(5), [1, 1, 1, 0], "its resource is another one");
+    place.model.state.borrow_mut().topics.remove("other-1");
+    assert_eq!(looks(5), [1, 1, 1, 1], "somebody has deleted one");
+    assert!(broker_topic(&place, "other-1").is_some());
     assert_eq!(looks(600), [10, 10, 0, 0], "nobody is trusted for ever");
 
     place.model.silent_from.set(Some(0));
@@ -485,4 +489,34 @@ fn topics_at_rest_are_looked_at_only_for_a_reason() {
     assert!(place.topic_ready("orders").ends_with("ClusterNotReady"));
     place.model.silent_from.set(None);
     assert_eq!(looks(30), [10, 10, 0, 0]);
+}
+
+#[test]
+fn what_is_new_does_not_wait_for_many_others_that_are_due() {
+    let place = place("partitions: 1");
+    let others =
+        (1..3 * LOOKS_MAX).map(|number| topic(&format!("other-{number}"), "partitions: 1"));
+    others.for_each(|it| place.apply(&it));
+    let mut reconciler = Reconciler::new(place.clone());
+    // Of so many passes at one moment: how many each looks at, how many it leaves, and whether the next is due.
+    let mut passes = |now, count| {
+        let passes = (0..count).map(|_| run(reconciler.reconcile_due(at(now))));
+        passes.map(|it| (it.looked_at, it.left, it.next.is_zero())).collect::<Vec<_>>()
+    };
+    let all =
+        [(LOOKS_MAX + 1, 2 * LOOKS_MAX, true), (LOOKS_MAX, LOOKS_MAX, true), (LOOKS_MAX, 0, false)];
+    assert_eq!(passes(1, 3), all);
+    assert_eq!(place.model.state.borrow().topics.len(), 3 * LOOKS_MAX);
+
+    assert_eq!(passes(10, 1), all[..1], "all are due again");
+    place.apply(&topic("very-last", "partitions: 1"));
+    assert_eq!(passes(20, 1)[0].0, LOOKS_MAX + 1, "the Cluster is looked at in between");
+    assert_eq!(place.topic_ready("very-last"), "True Created");
+
+    place.model.state.borrow_mut().topics.clear();
+    for now in 30..39 {
+        run(reconciler.reconcile_all(at(now)));
+    }
+    let topics = place.model.state.borrow().topics.len();
+    assert_eq!(topics, 3 * LOOKS_MAX + 1, "who asks for all again and again gets to the last");
 }

@@ -1,10 +1,12 @@
 //! Which topics have changed in the brokers. One request tells that of all, so that thousands of Topics at rest cost no
 //! more than one does.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::kafka::Admin;
+use crds::Topic;
+
+use super::plan::recorded_id;
+use crate::kafka::{Admin, ChangedTopics};
 use crate::now::Now;
 
 /// After so long all topics are looked at whatever brokers say: a history that was begun anew has other versions.
@@ -13,28 +15,29 @@ const TRUSTED_FOR: Duration = Duration::from_secs(600);
 /// What the brokers of one Cluster have said last. Until they have, any topic may have changed.
 #[derive(Default)]
 pub(crate) struct News {
-    /// Up to which version of the metadata they have told; 0 for none.
-    version: i64,
+    told: Option<ChangedTopics>,
     trusted_until: Duration,
-    /// `None` is all.
-    topics: Option<BTreeSet<String>>,
 }
 
 impl News {
     /// Asks what has changed since the last time. `admin` is the way to the brokers, if there is one.
     pub(crate) async fn hear(&mut self, admin: Option<&dyn Admin>, now: Now) {
         if now.tick >= self.trusted_until {
-            (self.version, self.trusted_until) = (0, now.tick + TRUSTED_FOR);
+            (self.told, self.trusted_until) = (None, now.tick + TRUSTED_FOR);
         }
-        let told = match admin {
-            Some(admin) => admin.changed_topics(self.version).await.ok(),
+        let since = self.told.as_ref().map_or(0, |it| it.version);
+        self.told = match admin {
+            Some(admin) => admin.changed_topics(since).await.ok(),
             None => None,
         };
-        (self.version, self.topics) = told.map_or((0, None), |it| (it.version, it.names));
     }
 
-    /// Whether this topic may be among what has.
-    pub(crate) fn is_about(&self, topic: &str) -> bool {
-        self.topics.as_ref().is_none_or(|topics| topics.contains(topic))
+    /// Whether the topic of this resource may be among what has.
+    pub(crate) fn is_about(&self, topic: &Topic) -> bool {
+        let Some(ChangedTopics { names: Some(names), deleted, .. }) = &self.told else {
+            return true;
+        };
+        names.contains(&topic.topic_name())
+            || recorded_id(topic).is_some_and(|id| deleted.contains(id))
     }
 }

@@ -210,7 +210,8 @@ fn is_noted(topic: &Topic) -> bool {
     }
 }
 
-fn recorded_id(topic: &Topic) -> Option<&str> {
+/// The id of the topic that the resource has had last.
+pub(super) fn recorded_id(topic: &Topic) -> Option<&str> {
     topic.status.as_ref().and_then(|status| status.topic_id.as_deref())
 }
 

@@ -184,11 +184,15 @@ impl Admin for Model {
         self.call(|state| {
             let before = usize::try_from(since - 1).ok().map(|at| &state.versions[at]);
             let names = before.map(|before| {
-                let all = before.keys().chain(state.topics.keys());
-                all.filter(|it| before.get(*it) != state.topics.get(*it)).cloned().collect()
+                let changed =
+                    state.topics.iter().filter(|(name, it)| before.get(*name) != Some(it));
+                changed.map(|(name, _)| name.clone()).collect()
             });
+            let is_gone = |id: &String| state.topics.values().all(|it| it.id != *id);
+            let ids = before.into_iter().flatten().map(|(_, it)| it.id.clone());
+            let deleted = ids.filter(is_gone).collect();
             state.versions.push(state.topics.clone());
-            Ok(ChangedTopics { version: state.versions.len() as i64, names })
+            Ok(ChangedTopics { version: state.versions.len() as i64, names, deleted })
         })
     }
 

@@ -24,9 +24,11 @@ const DELETE_BY_ID: i16 = 6;
 pub struct ChangedTopics {
     /// Up to which version of the metadata this tells.
     pub version: i64,
-    /// Those with other partitions or settings. `None` if it may be any: brokers or their settings have changed, a topic
-    /// was deleted, or it is too long ago.
+    /// Those that are new, or have other partitions or settings. `None` if it may be any: brokers or their settings have
+    /// changed, or it is too long ago.
     pub names: Option<BTreeSet<String>>,
+    /// The ids, as text, of those that were deleted: their names are known no more.
+    pub deleted: BTreeSet<String>,
 }
 
 /// A topic to be created.
@@ -63,12 +65,14 @@ impl Admin {
         let body = WatchMetadataRequest { version: since, max_wait_ms: 0, ..Default::default() };
         let answer = self.cluster.ask_any(&body).await?;
         Error::check(answer.error_code, || "the metadata".to_owned(), None)?;
-        let names = answer
-            .changed
-            .iter()
-            .map(|it| (it.r#type == TOPIC && !it.name.is_empty()).then(|| it.name.to_string()));
-        let names = if answer.is_whole { None } else { names.collect() };
-        Ok(ChangedTopics { version: answer.version, names })
+        let (deleted, others): (Vec<_>, Vec<_>) =
+            answer.changed.iter().partition(|it| it.r#type == TOPIC && it.name.is_empty());
+        let names = others.iter().map(|it| (it.r#type == TOPIC).then(|| it.name.to_string()));
+        Ok(ChangedTopics {
+            version: answer.version,
+            names: if answer.is_whole { None } else { names.collect() },
+            deleted: deleted.iter().map(|it| it.topic_id.to_string()).collect(),
+        })
     }
 
     /// All topics, or those of `names` that exist.

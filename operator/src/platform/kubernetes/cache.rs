@@ -3,6 +3,7 @@
 //! Objects are kept as JSON without what nobody here reads (managed fields), the three kinds as types. One that does
 //! not read as its type is left out and remembered: it must not stop the others.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -88,6 +89,8 @@ type Name = (String, String);
 #[derive(Default)]
 pub(super) struct Cache {
     objects: BTreeMap<Watched, BTreeMap<Name, Rc<Value>>>,
+    /// The same objects by the Cluster that they belong to: a look at one costs no more where there are hundreds.
+    by_cluster: BTreeMap<Key, BTreeMap<(Watched, Name), Rc<Value>>>,
     resources: Rc<Resources>,
     /// Those that do not read as what they are.
     malformed: BTreeMap<Key, String>,
@@ -105,8 +108,8 @@ fn answer(applied: &Value, version: Value) -> [Value; 2] {
 pub(super) enum Wakes {
     /// Nobody: it is our own status, or news to nobody.
     Nobody,
-    /// One resource of this Cluster.
-    One { cluster: Key, key: Key },
+    /// These resources of this Cluster.
+    Some { cluster: Key, keys: Vec<Key> },
     /// All resources of this Cluster.
     All { cluster: Key },
 }
@@ -132,17 +135,19 @@ impl Cache {
             Some(kind) => self.applied_ours(kind, name, object),
             None => {
                 let Some(cluster) = cluster_of_object(&object) else { return Wakes::Nobody };
-                let old =
-                    self.objects.entry(watched).or_default().insert(name, Rc::new(object.clone()));
+                let (old, object) = (self.take(watched, &name), Rc::new(object));
+                let its = self.by_cluster.entry(cluster.clone()).or_default();
+                its.insert((watched, name.clone()), Rc::clone(&object));
+                self.objects.entry(watched).or_default().insert(name, Rc::clone(&object));
                 match old {
-                    Some(old) if *old == object => Wakes::Nobody,
+                    Some(old) if old == object => Wakes::Nobody,
                     // Whoever waits for brokers need not wait longer.
                     old if watched == Watched::Pod
                         && old.as_deref().map(is_ready) != Some(is_ready(&object)) =>
                     {
                         Wakes::All { cluster }
                     }
-                    _ => Wakes::One { key: cluster.clone(), cluster },
+                    _ => Wakes::Some { keys: vec![cluster.clone()], cluster },
                 }
             }
         }
@@ -165,7 +170,7 @@ impl Cache {
             Some(old) if !is_news(old, &resource) => Wakes::Nobody,
             // What names a Cluster looks again when it comes, goes or allows others.
             _ if kind == Kind::Cluster => Wakes::All { cluster },
-            _ => Wakes::One { cluster, key: key.clone() },
+            _ => Wakes::Some { cluster, keys: vec![key.clone()] },
         };
         // A watch may be older than what we have written ourselves.
         let is_older = |old: &Rc<Resource>| version(old) > version(&resource);
@@ -189,15 +194,35 @@ impl Cache {
                 return Wakes::Nobody;
             };
             let cluster = crate::platform::cluster_of(&old);
-            // Two may have wanted the same topic.
-            return Wakes::All { cluster };
+            let keys = match old.as_ref() {
+                Resource::Cluster(_) => return Wakes::All { cluster },
+                // Others may have wanted the same topic.
+                Resource::Topic(topic) => {
+                    let name = topic.topic_name();
+                    let others = self.resources.wanting(&cluster, &name);
+                    others.map(|it| crds::resource::key(kind, &it.metadata)).collect()
+                }
+                Resource::ConsumerGroup(_) => Vec::new(),
+            };
+            return Wakes::Some { cluster, keys };
         }
         self.answers.remove(&(watched, name.clone()));
-        let old = self.objects.get_mut(&watched).and_then(|it| it.remove(name));
-        match old.and_then(|old| cluster_of_object(&old)) {
-            Some(cluster) => Wakes::One { key: cluster.clone(), cluster },
+        match self.take(watched, name).and_then(|old| cluster_of_object(&old)) {
+            Some(cluster) => Wakes::Some { keys: vec![cluster.clone()], cluster },
             None => Wakes::Nobody,
         }
+    }
+
+    /// Takes out an object that is none of our three kinds.
+    fn take(&mut self, watched: Watched, name: &Name) -> Option<Rc<Value>> {
+        let old = self.objects.get_mut(&watched)?.remove(name)?;
+        if let Entry::Occupied(mut its) = self.by_cluster.entry(cluster_of_object(&old)?) {
+            its.get_mut().remove(&(watched, name.clone()));
+            if its.get().is_empty() {
+                its.remove();
+            }
+        }
+        Some(old)
     }
 
     /// A watch began anew: what it looks at (`of`) and did not list is gone.
@@ -249,13 +274,8 @@ impl Cache {
 
     /// The objects of this kind that belong to a Cluster, by name.
     pub(super) fn of_cluster(&self, watched: Watched, cluster: &Key) -> Vec<Rc<Value>> {
-        // Each look at each Cluster comes here a dozen times: nothing is allocated for the objects of others.
-        let all = self.objects.get(&watched).into_iter().flatten();
-        let near =
-            all.filter(|((namespace, _), _)| *namespace == cluster.namespace).map(|(_, it)| it);
-        near.filter(|it| it["metadata"]["labels"][render::CLUSTER_LABEL] == cluster.name)
-            .cloned()
-            .collect()
+        let its = self.by_cluster.get(cluster).into_iter().flatten();
+        its.filter(|((kind, _), _)| *kind == watched).map(|(_, it)| Rc::clone(it)).collect()
     }
 
     /// What the Cluster owns and is not rendered any more.
@@ -395,12 +415,12 @@ mod tests {
     fn our_own_status_wakes_nobody() {
         let mut cache = Cache::default();
         let woken = cache.applied(Watched::Topic, topic("1", 1, &json!({})));
-        assert!(matches!(woken, Wakes::One { .. }));
+        assert!(matches!(woken, Wakes::Some { .. }));
         let status = json!({ "partitions": 1 });
         assert_eq!(cache.applied(Watched::Topic, topic("2", 1, &status)), Wakes::Nobody);
         assert!(matches!(
             cache.applied(Watched::Topic, topic("3", 2, &json!({}))),
-            Wakes::One { .. }
+            Wakes::Some { .. }
         ));
     }
 
@@ -423,6 +443,41 @@ mod tests {
         cache.applied(Watched::Pod, pod(false));
         assert!(matches!(cache.applied(Watched::Pod, pod(true)), Wakes::All { .. }));
         assert_eq!(cache.applied(Watched::Pod, pod(true)), Wakes::Nobody);
+    }
+
+    #[test]
+    fn a_topic_that_goes_wakes_those_that_want_its_topic_and_no_others() {
+        let named = |name: &str, wants: &str| {
+            let mut topic = topic("1", 1, &json!({}));
+            topic["metadata"]["name"] = json!(name);
+            topic["spec"]["topicName"] = json!(wants);
+            topic
+        };
+        let mut cache = Cache::default();
+        for (name, wants) in [("first", "orders"), ("second", "orders"), ("other", "payments")] {
+            cache.applied(Watched::Topic, named(name, wants));
+        }
+        let woken = cache.deleted(Watched::Topic, &named("first", "orders"));
+        let Wakes::Some { keys, .. } = woken else { panic!("{woken:?}") };
+        assert_eq!(keys.iter().map(|it| &it.name).collect::<Vec<_>>(), ["second"]);
+    }
+
+    #[test]
+    fn an_object_belongs_to_the_cluster_that_its_label_names_now() {
+        let key =
+            |name: &str| Key { kind: Kind::Cluster, namespace: "shop".into(), name: name.into() };
+        let counts = |cache: &Cache| {
+            ["demo", "other"].map(|it| cache.of_cluster(Watched::Pod, &key(it)).len())
+        };
+        let (mut cache, mut moved) = (Cache::default(), pod(true));
+        cache.applied(Watched::Pod, pod(true));
+        assert_eq!(counts(&cache), [1, 0]);
+        assert!(cache.of_cluster(Watched::Claim, &key("demo")).is_empty());
+        moved["metadata"]["labels"][render::CLUSTER_LABEL] = json!("other");
+        cache.applied(Watched::Pod, moved.clone());
+        assert_eq!(counts(&cache), [0, 1]);
+        cache.deleted(Watched::Pod, &moved);
+        assert!(cache.by_cluster.is_empty(), "nothing is kept of who has nothing");
     }
 
     #[test]

@@ -28,7 +28,7 @@ use super::watch::Woken;
 use crate::consumer_group::LAG_HEALTHY;
 use crate::now::Now;
 use crate::platform::Resources;
-use crate::reconcile::Next;
+use crate::reconcile::{Next, Pass};
 
 /// So many conditions are told by the name of their resource, those of Clusters first.
 const NAMED_MAX: usize = 200;
@@ -42,6 +42,8 @@ const LONG: Duration = Duration::from_secs(30);
 pub(super) struct Counts {
     /// Looks that go on, and since when.
     under_way: RefCell<BTreeMap<Key, Now>>,
+    /// By Cluster, how many resources its last pass has left for the next ones, if any.
+    left: RefCell<BTreeMap<Key, usize>>,
     looks: RefCell<BTreeMap<Kind, Looks>>,
     /// How long brokers took to answer, by API.
     asked: Rc<RefCell<BTreeMap<&'static str, Histogram>>>,
@@ -71,6 +73,14 @@ impl Counts {
         if let Some(begun) = begun {
             looks.took.observe(now.tick.saturating_sub(begun.tick));
         }
+    }
+
+    /// A pass over what belongs to a Cluster is over.
+    pub(super) fn passed(&self, cluster: &Key, pass: &Pass) {
+        match pass.left {
+            0 => self.left.borrow_mut().remove(cluster),
+            left => self.left.borrow_mut().insert(cluster.clone(), left),
+        };
     }
 
     /// Notes how long brokers take to answer.
@@ -108,12 +118,16 @@ impl Sources {
         let mut under_way = self.kubernetes.counts.under_way.borrow_mut();
         under_way.retain(|key, _| resources.get(key).is_some());
         drop(under_way);
+        let mut left = self.kubernetes.counts.left.borrow_mut();
+        left.retain(|cluster, _| resources.of_cluster(cluster).next().is_some());
+        let queued = self.woken.waiting(&resources) + left.values().sum::<usize>();
+        drop(left);
         let leads = self.tenure.holds();
         let seen = Seen {
             now: Now::of(&*world.clock),
             leads,
             // Who waits for the lease notes what has changed, and leaves it to the other one.
-            queued: if leads { self.woken.waiting(&resources) } else { 0 },
+            queued: if leads { queued } else { 0 },
             silent_watches: self.watches.saturating_sub(self.woken.complete()),
             kubernetes: Rc::clone(&self.kubernetes),
             requests: self.requests.clone(),
@@ -210,7 +224,7 @@ const SECTIONS: &[Section<Seen>] = &[
                 }
             };
 
-            /// Resources that have changed and wait to be looked at; 0 if another operator leads.
+            /// Resources that have changed, or are due, and wait to be looked at; 0 if another operator leads.
             Gauge operator_queue_depth() = |seen, to| to.value(seen.queued);
 
             /// Pods that were deleted while their broker ran, as by `--force`.

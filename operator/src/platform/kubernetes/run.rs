@@ -241,7 +241,6 @@ async fn attend(
             world.clock.sleep(LOOK_FOR_LEASE).await;
             continue;
         }
-        let changed = woken.changed();
         let now = Now::of(&*world.clock);
         let pass = match (is_first, woken.take(&cluster)) {
             (true, _) | (false, Some(None)) => reconciler.reconcile_all(now).await,
@@ -249,12 +248,13 @@ async fn attend(
             (false, None) => reconciler.reconcile_due(now).await,
         };
         is_first = false;
+        kubernetes.counts.passed(&cluster, &pass);
         if pass.steps > 0 || pass.written > 0 {
             tracing::debug!(resource = %cluster, ?pass, "reconciled");
         }
         tokio::select! {
             biased;
-            () = changed => {}
+            () = woken.until_noted(&cluster) => {}
             () = world.clock.sleep(pass.next) => {}
         }
     }

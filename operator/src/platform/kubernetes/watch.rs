@@ -49,9 +49,9 @@ impl Woken {
             Wakes::All { cluster } => {
                 who.insert(cluster, None);
             }
-            Wakes::One { cluster, key } => {
+            Wakes::Some { cluster, keys } => {
                 if let Some(some) = who.entry(cluster).or_insert_with(|| Some(BTreeSet::new())) {
-                    some.insert(key);
+                    some.extend(keys);
                 }
             }
         }
@@ -82,6 +82,13 @@ impl Woken {
     /// Waits until something is noted. What was noted since the future was made counts.
     pub(super) fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.notify.notified()
+    }
+
+    /// Waits until something is noted of this Cluster, unless something is.
+    pub(super) async fn until_noted(&self, cluster: &Key) {
+        while !self.who.borrow().contains_key(cluster) {
+            self.changed().await;
+        }
     }
 
     /// Whether all that there is in a namespace has been shown.
