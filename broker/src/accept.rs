@@ -172,14 +172,15 @@ async fn serve_on(shard: Rc<Shard>, listener: Arc<str>, incoming: Box<dyn Incomi
             tracing::trace!(%peer, %end, "connection ended");
             return;
         }
-        net::End::Io(error) => {
+        // Who has left, also in the middle of a frame, was not refused.
+        net::End::Io(error) | net::End::Frame(net::FrameError::Io(error)) => {
             tracing::debug!(%peer, %error, "connection ended");
             return;
         }
         net::End::SlowFrame => Refusal::SlowFrame,
         net::End::Refused(_) => Refusal::Request,
         net::End::Reset(_) => Refusal::Starting,
-        net::End::Frame(_) => Refusal::Frame,
+        net::End::Frame(net::FrameError::Size { .. }) => Refusal::Frame,
     };
     shared.connections.refuse(why);
     tracing::info!(%peer, reason = %end, "connection closed");

@@ -6,5 +6,5 @@ mod listener;
 mod output;
 
 pub(crate) use connection::{Accepted, End, Limits, Reply, serve, until_true};
-pub(crate) use frames::SCRATCH_BYTES;
+pub(crate) use frames::{FrameError, SCRATCH_BYTES};
 pub(crate) use listener::accept;

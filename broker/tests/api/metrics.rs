@@ -142,6 +142,36 @@ fn who_has_connections_is_told_by_what_they_run() {
 }
 
 #[test]
+fn a_client_that_leaves_in_the_middle_of_a_frame_was_not_refused() {
+    let (http, world) = (free_port(), World::real(RealOptions::default()));
+    with_settings(&[("klamm.http.listener", &*format!("127.0.0.1:{http}"))], async |peer| {
+        let send_and_leave = async |bytes: &[u8]| {
+            let mut stream =
+                TcpStream::connect(("127.0.0.1", peer.port)).await.expect("it listens");
+            stream.write_all(bytes).await.expect("it is read");
+            stream.shutdown().await.expect("it is open");
+            // The broker closes it, in one way or the other.
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+        };
+        let series = "klamm_connections_refused_total{reason=\"bad_frame\"}";
+        let refused = async || read(&scrape(http).await)[series];
+        for _ in 0..3 {
+            send_and_leave(&[0, 0, 0, 99, 0, 18]).await;
+            assert_eq!(refused().await, 0.0);
+        }
+        send_and_leave(b"GET / HTTP/1.1\r\n\r\n").await;
+        // It is counted when it is closed already.
+        for _ in 0..1000 {
+            if refused().await == 1.0 {
+                return;
+            }
+            world.clock.sleep(Duration::from_millis(10)).await;
+        }
+        panic!("who does not speak Kafka is refused");
+    });
+}
+
+#[test]
 fn labels_are_bounded() {
     let (http, world) = (free_port(), World::real(RealOptions::default()));
     let listener = format!("127.0.0.1:{http}");
