@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::list_timestamps::request::{ListTimestampsPartition, ListTimestampsTopic};
 use wire::{ListOffsetsRequest, ListTimestampsRequest, Str};
+use world::tasks::Turns;
 
 use super::rhythm::Rhythm;
 use super::topics::OTHERS;
@@ -25,8 +26,11 @@ use crate::shared::Shared;
 const AGE_MAX: Duration = Duration::from_secs(120);
 /// So many committed offsets are looked at. Groups beyond have no lag.
 const POSITIONS_MAX: usize = 100_000;
-/// So many partitions are asked for in one request.
-const ASKED_AT_ONCE: usize = 1000;
+/// So many partitions are asked for in one request: a leader's shard looks at all of them before it serves anybody else.
+const ASKED_AT_ONCE: usize = 250;
+/// After so many, others on this thread have a turn: the quorum, probes and scrapes.
+const GROUPS_A_TURN: u32 = 16;
+const POSITIONS_A_TURN: u32 = 500;
 /// How long a leader may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Longer names have no labels: Kafka allows for 32 KiB.
@@ -103,10 +107,14 @@ async fn find(shared: &Shared) -> Found {
     let (mut groups, unmeasured) = progress(shared).await;
     let (state, at_ms) = (shared.state(), shared.now().wall_ms);
     let mut by_leader: BTreeMap<BrokerId, Vec<&Position>> = BTreeMap::new();
+    let (mut of_groups, mut of_positions) =
+        (Turns::after_each(GROUPS_A_TURN), Turns::after_each(POSITIONS_A_TURN));
     for group in &mut groups {
+        of_groups.step().await;
         group.positions.retain(|position| position.exists(&state.image));
     }
     for position in groups.iter().flat_map(|group| &group.positions) {
+        of_positions.step().await;
         let TopicPartition { topic, partition } = &position.partition;
         let leader = state.image.partition(topic, *partition).and_then(|known| known.leader);
         if let Some(leader) = leader {
@@ -115,12 +123,15 @@ async fn find(shared: &Shared) -> Found {
     }
     let asked = by_leader.iter().map(|(leader, positions)| Logs::of(shared, *leader, positions));
     let mut logs = Logs::default();
-    for answer in join_all(asked).await {
-        logs.readable.extend(answer.readable);
-        logs.written.extend(answer.written);
+    for mut answer in join_all(asked).await {
+        logs.readable.append(&mut answer.readable);
+        logs.written.append(&mut answer.written);
     }
-    let lags: Vec<_> =
-        groups.iter().map(|group| group.lags(|position| logs.lag(position))).collect();
+    let mut lags = Vec::with_capacity(groups.len());
+    for group in &groups {
+        of_groups.step().await;
+        lags.push(group.lags(|position| logs.lag(position)));
+    }
     let max = usize::try_from(state.settings.broker.metrics_groups_max).unwrap_or(0);
     Found { at_ms, unknown: unmeasured, ..Found::default() }.with(groups, lags, max)
 }

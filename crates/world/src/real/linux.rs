@@ -102,10 +102,19 @@ pub(super) fn usage() -> Option<Usage> {
     Some(Usage {
         resident_bytes: number_behind("/proc/self/status", "VmRSS:")? << 10,
         cpu: Duration::from_millis(ticks * TICK_MS),
-        // But for the folder itself.
-        open_files: (read_dir("/proc/self/fd").ok()?.count() as u64).saturating_sub(1),
+        open_files: open_files().ok()?,
         // It may be `unlimited`.
         open_files_max: number_behind("/proc/self/limits", "Max open files").unwrap_or(u64::MAX),
+    })
+}
+
+/// Since Linux 6.2 it is the size of their folder; to list ten thousand would take longer than all the rest of a scrape.
+fn open_files() -> io::Result<u64> {
+    const FOLDER: &str = "/proc/self/fd";
+    Ok(match rustix::fs::stat(FOLDER)?.st_size {
+        // But for the folder itself.
+        0 => (read_dir(FOLDER)?.count() as u64).saturating_sub(1),
+        count => count.unsigned_abs(),
     })
 }
 
@@ -129,6 +138,10 @@ mod tests {
         let before = usage().unwrap();
         assert!((1u64 << 16..1 << 40).contains(&before.resident_bytes), "{before:?}");
         assert!((1..=before.open_files_max).contains(&before.open_files), "{before:?}");
+        // Other tests open and close a few meanwhile.
+        let files: Vec<File> = (0..500).map(|_| File::open("/dev/null").unwrap()).collect();
+        let off = usage().unwrap().open_files.abs_diff(before.open_files + files.len() as u64);
+        assert!(off < 250, "{before:?}, {:?}", usage());
         // To look takes time as well.
         assert!((0..100_000).any(|_| usage().unwrap().cpu > before.cpu), "{before:?}");
     }
