@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Where the buckets end, in microseconds and as Prometheus writes it in seconds: from what a page cache takes to what a
-/// person notices.
+/// Where the buckets end, in microseconds and as Prometheus writes it in seconds: from what a page cache takes to when a
+/// client gives up.
 const ENDS: &[(u64, &str)] = &[
     (500, "0.0005"),
     (1_000, "0.001"),
@@ -17,6 +17,7 @@ const ENDS: &[(u64, &str)] = &[
     (250_000, "0.25"),
     (1_000_000, "1"),
     (5_000_000, "5"),
+    (30_000_000, "30"),
 ];
 
 const BUCKETS: usize = ENDS.len() + 1;
