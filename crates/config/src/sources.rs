@@ -17,7 +17,8 @@ const PREFIX: &str = "KLAMM_";
 const VARIABLE: &str = "${env:";
 
 /// Variables with our prefix that are no settings: they belong to the command line and to the tests.
-const OTHERS: &[&str] = &["KLAMM_CACHE", "KLAMM_LOG", "KLAMM_UPDATE", "KLAMM_BOOTSTRAP"];
+const OTHERS: &[&str] =
+    &["KLAMM_BIN", "KLAMM_CACHE", "KLAMM_KUBE", "KLAMM_LOG", "KLAMM_UPDATE", "KLAMM_BOOTSTRAP"];
 
 /// Merges the text of a properties file, the process environment and `--set key=value` arguments; the
 /// later wins. Variables that do not begin with `KLAMM_` are skipped; keys are checked by
@@ -141,6 +142,7 @@ mod tests {
             ("KLAMM_HTTP_LISTENER", Some("klamm.http.listener")),
             ("KLAMM_NOT_A_KEY", Some("not.a.key")),
             ("KLAMM_CACHE", None),
+            ("KLAMM_BIN", None),
             ("PATH", None),
             ("KLAMM_SERVICE_HOST", None),
             ("KLAMM_PORT", None),
