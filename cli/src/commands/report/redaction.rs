@@ -12,9 +12,10 @@
 //! Secrets of Kubernetes are no part of it: nobody reads them.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use regex_lite::{Captures, Regex};
+use regex_lite::Regex;
 use serde_json::{Map, Value, json};
 
 use crate::facts::Facts;
@@ -53,6 +54,8 @@ pub(crate) struct Redaction {
     words: Vec<String>,
     /// What names of topics and groups become.
     names: BTreeMap<String, String>,
+    /// The same of names that are more than a word, such as `acme:billing`, as they stand in texts; the longest first.
+    phrases: Vec<(String, String)>,
 }
 
 /// What topics and groups are called instead, each by its place in the alphabet.
@@ -85,7 +88,7 @@ impl Redaction {
         ];
         let value = value.join("|");
         let assignment = format!(r#"(?im)([\w.-]*(?:{name})[\w.-]*)(\\?["']?\s*[:=]\s*)({value})"#);
-        Self {
+        let plain = Self {
             // Up to the last @ of the word: a secret may have a slash or an @ in it.
             userinfo: regex(r#"(://)[^\s"']+@"#),
             authorization: regex(r#"(?i)(authorization["']?\s*[:=]\s*["']?|bearer\s+)[^"'\r\n]+"#),
@@ -95,8 +98,21 @@ impl Redaction {
                 r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)",
             ),
             words: SECRETIVE.into_iter().map(squeezed).collect(),
-            names,
+            names: BTreeMap::new(),
+            phrases: Vec::new(),
+        };
+        let mut phrases = Vec::new();
+        for (name, instead) in &names {
+            if name.contains(char::is_alphanumeric) && !name.chars().all(is_of_word) {
+                // As it is, and between the quotes of logs and metrics.
+                let quoted = json!(name).to_string();
+                let forms = [name, &quoted[1..quoted.len() - 1]];
+                phrases.extend(forms.map(|form| (plain.text(form), instead.clone())));
+            }
         }
+        phrases.dedup();
+        phrases.sort_by_key(|(phrase, _)| Reverse(phrase.len()));
+        Self { names, phrases, ..plain }
     }
 
     /// A text without secrets.
@@ -118,11 +134,7 @@ impl Redaction {
             line = self.userinfo.replace_all(&line, "${1}[hidden]@").into_owned();
         }
         if speaks_of_one {
-            let hide = |found: &Captures<'_>| match self.is_secret(&found[1]) {
-                true => assigned(&found[1], &found[2], &found[3]),
-                false => found[0].to_owned(),
-            };
-            line = self.assignment.replace_all(&line, hide).into_owned();
+            line = self.without_values(&line);
         }
         if has(&["authorization", "bearer"]) {
             line = self.authorization.replace_all(&line, "${1}[hidden]").into_owned();
@@ -133,6 +145,22 @@ impl Redaction {
         if self.names.is_empty() { line } else { self.renamed(&line) }
     }
 
+    /// The line without the values of what is called like a secret.
+    fn without_values(&self, line: &str) -> String {
+        let (mut told, mut rest) = (String::with_capacity(line.len()), line);
+        while let Some(found) = self.assignment.captures(rest) {
+            let value = found.get(3).expect("each match has a value");
+            told.push_str(&rest[..value.start()]);
+            // What seems to be the value of a place may go on with a secret: `secretName=a,password=b`.
+            rest = &rest[value.start()..];
+            if self.is_secret(&found[1]) {
+                told.push_str(&hidden(value.as_str()));
+                rest = &rest[value.len()..];
+            }
+        }
+        told + rest
+    }
+
     fn is_secret(&self, name: &str) -> bool {
         let name = squeezed(name);
         let speaks_of_one = self.words.iter().any(|word| name.contains(word));
@@ -141,17 +169,26 @@ impl Redaction {
 
     /// The text, with other names for topics and groups.
     fn renamed(&self, text: &str) -> String {
-        let is_of_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        let phrases: Vec<_> = self.phrases.iter().filter(|(it, _)| text.contains(it)).collect();
         let (mut renamed, mut rest) = (String::with_capacity(text.len()), text);
-        while let Some(begin) = rest.find(is_of_name) {
-            let (before, from) = rest.split_at(begin);
-            let end = from.find(|c: char| !is_of_name(c)).unwrap_or(from.len());
-            let (word, behind) = from.split_at(end);
-            renamed.push_str(before);
-            renamed.push_str(&self.name(word));
-            rest = behind;
+        while let Some(first) = rest.chars().next() {
+            // A sentence may end with it, and no word goes on behind it.
+            let is_end = |behind: &str| !behind.trim_start_matches('.').starts_with(is_of_word);
+            let whole = phrases.iter().find(|(it, _)| rest.strip_prefix(it).is_some_and(is_end));
+            let taken = if let Some((phrase, instead)) = whole {
+                renamed.push_str(instead);
+                phrase.len()
+            } else if is_of_word(first) {
+                let end = rest.find(|c: char| !is_of_word(c)).unwrap_or(rest.len());
+                renamed.push_str(&self.name(&rest[..end]));
+                end
+            } else {
+                renamed.push(first);
+                first.len_utf8()
+            };
+            rest = &rest[taken..];
         }
-        renamed + rest
+        renamed
     }
 
     /// What a topic, a group or a partition is called instead.
@@ -233,12 +270,17 @@ impl Redaction {
     }
 }
 
-/// A name, what divides it from its value, and no value; in the same quotes, or with what closes a list.
-fn assigned(name: &str, between: &str, value: &str) -> String {
+/// Whether a topic's name may have it.
+fn is_of_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "._-".contains(c)
+}
+
+/// What stands for a value: in the same quotes, or with what closes a list.
+fn hidden(value: &str) -> String {
     let quote = ["\\\"", "\"", "'"].into_iter().find(|quote| value.starts_with(quote));
     let behind =
         quote.unwrap_or_else(|| &value[value.trim_end_matches([',', ';', ')', ']', '}']).len()..]);
-    format!("{name}{between}{}{HIDDEN}{behind}", quote.unwrap_or_default())
+    format!("{}{HIDDEN}{behind}", quote.unwrap_or_default())
 }
 
 fn hide_value(variable: &mut Value) {
@@ -279,6 +321,7 @@ mod tests {
             (r#"{"password":"a\"hunter2","b":1}"#, r#"{"password":"[hidden]","b":1}"#),
             (r#"{"it":"{\"token\":\"a\\\"hunter2\"}"}"#, r#"{"it":"{\"token\":\"[hidden]\"}"}"#),
             (r#"cut off: "password": "a hunter2"#, r#"cut off: "password": "[hidden]""#),
+            ("secretName=keys,password=hunter2", "secretName=keys,password=[hidden]"),
             ("{password=a,b;hunter2}", "{password=[hidden]}"),
             ("sasl://me:a@hunter2@host/x", "sasl://[hidden]@host/x"),
             ("AWS_SECRET_ACCESS_KEY='hunter2'", "AWS_SECRET_ACCESS_KEY='[hidden]'"),
@@ -334,6 +377,15 @@ mod tests {
         let told = plain().facts(&Facts { groups, ..Default::default() });
         assert!(!told.to_string().contains("hunter"), "{told}");
         assert_eq!(told["groups"].as_object().unwrap().len(), 2);
+    }
+
+    #[test]
+    fn a_group_is_renamed_whatever_its_name_is_made_of() {
+        let groups = ["acme:billing", "acme:billing/eu", "say \"hi\"", "shop?token=hunter2"];
+        let redaction = Redaction::new(numbered(["orders"].into_iter(), groups.into_iter()));
+        let text = r#"acme:billing/eu, acme:billing read orders {group="say \"hi\""} shop?token=hunter2 too"#;
+        let expected = r#"group-2, group-1 read topic-1 {group="group-3"} group-4 too"#;
+        assert_eq!(redaction.text(text), expected);
     }
 
     #[test]
