@@ -71,19 +71,24 @@ fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Find
 }
 
 fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
+    let reader = |offset: &OffsetFacts| {
+        let here = (offset.topic.clone(), offset.partition);
+        group.members.iter().find(|member| member.partitions.contains(&here))
+    };
+    // What is nobody's is left over from a topic that it reads no more. Of a protocol that we do not know, all is.
+    let is_known = group.members.iter().any(|member| !member.partitions.is_empty());
+    let is_read = |offset: &&OffsetFacts| !is_known || reader(offset).is_some();
     let stands = |offset: &&OffsetFacts| {
         let came = facts.partition(&offset.topic, offset.partition).and_then(|found| found.came);
         let is_old = offset.behind_ms.is_some_and(|behind| behind >= STALLED_AFTER_MS);
         offset.moved == Some(0) && came > Some(0) && is_old && facts.lag(offset) > 0
     };
-    let standing: Vec<&OffsetFacts> = group.offsets.iter().filter(stands).collect();
+    let standing: Vec<&OffsetFacts> = group.offsets.iter().filter(stands).filter(is_read).collect();
     let behind = standing.iter().filter_map(|offset| offset.behind_ms).max()?;
     let names: Vec<String> =
         standing.iter().map(|it| format!("{}-{}", it.topic, it.partition)).collect();
-    let OffsetFacts { topic, partition, committed, .. } = standing.first()?;
-    let here = (topic.clone(), *partition);
-    let reader = group.members.iter().find(|member| member.partitions.contains(&here));
-    let reader = reader.map_or("its consumers".to_owned(), |it| {
+    let first @ OffsetFacts { topic, partition, committed, .. } = *standing.first()?;
+    let reader = reader(first).map_or("its consumers".to_owned(), |it| {
         format!("{} at {}", it.client_id, it.host.trim_start_matches('/'))
     });
     Some(Finding::new(
@@ -184,6 +189,11 @@ mod tests {
         assert!(told[0].remedy.contains("shop at 10.0.1.1"), "{told:#?}");
         assert!(told[0].remedy.contains("consume orders -p 4 --from 998 -c 1"), "{told:#?}");
         assert_eq!(names(stands(5_000)), [""; 0], "it commits now and then");
+        let left_over = |group: &mut GroupFacts| {
+            stands(600_000)(group);
+            group.members.iter_mut().for_each(|it| it.partitions.retain(|(_, index)| *index != 4));
+        };
+        assert_eq!(names(left_over), [""; 0], "nobody is to read it");
     }
 
     #[test]
