@@ -42,10 +42,13 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &LookArgs) -> Evi
     facts.is_kubernetes = true;
     let mut resources = vec![cluster.clone()];
     for kind in ["topics.klamm.io", "consumergroups.klamm.io"] {
-        let of_cluster =
-            |it: &Value| text(&it["spec"]["clusterRef"]["name"]) == name_of(cluster).as_str();
-        match kubectl.get(&[kind]) {
-            Ok(found) => resources.extend(found.into_iter().filter(of_cluster)),
+        match kubectl.naming(cluster, kind) {
+            Ok((found, lack)) => {
+                resources.extend(found);
+                if let Some(failure) = lack {
+                    facts.lack(&format!("{kind} of other namespaces"), &failure.message());
+                }
+            }
             Err(failure) => facts.lack(kind, &failure.message()),
         }
     }

@@ -112,6 +112,30 @@ impl Kubectl {
                 .hint("--cluster names one of them")),
         }
     }
+
+    /// The resources of a kind that name a Cluster: in its namespace, and in others if it allows that. Beside them why those
+    /// of other namespaces are missing, if they are.
+    pub(super) fn naming(
+        &self,
+        cluster: &Value,
+        kind: &str,
+    ) -> Result<(Vec<Value>, Option<Failure>), Failure> {
+        let is_shared =
+            matches!(text(&cluster["spec"]["allowedNamespaces"]["from"]), "All" | "Names");
+        let (mut found, lack) = match is_shared.then(|| self.get(&[kind, "--all-namespaces"])) {
+            Some(Ok(all)) => (all, None),
+            not_all => (self.get(&[kind])?, not_all.and_then(Result::err)),
+        };
+        found.retain(|it| names(it, cluster));
+        Ok((found, lack))
+    }
+}
+
+/// Whether a Topic or a ConsumerGroup is of this Cluster.
+fn names(resource: &Value, cluster: &Value) -> bool {
+    let (named, its) = (&resource["spec"]["clusterRef"], &cluster["metadata"]);
+    let namespace = named.get("namespace").unwrap_or(&resource["metadata"]["namespace"]);
+    named["name"] == its["name"] && *namespace == its["namespace"]
 }
 
 /// The name in an object's metadata.
@@ -127,4 +151,25 @@ pub(super) fn text(value: &Value) -> &str {
 fn absent(error: &std::io::Error) -> Failure {
     Failure::new(format!("cannot run kubectl: {error}"))
         .hint("it must be in the PATH; `klamm` itself works with --bootstrap alone")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_named_with_its_namespace() {
+        let cluster = json!({ "metadata": { "namespace": "kafka", "name": "demo" } });
+        for (namespace, named, is_it) in [
+            ("kafka", json!({ "name": "demo" }), true),
+            ("kafka", json!({ "name": "other" }), false),
+            ("kafka", json!({ "name": "demo", "namespace": "shop" }), false),
+            ("shop", json!({ "name": "demo" }), false),
+            ("shop", json!({ "name": "demo", "namespace": "kafka" }), true),
+        ] {
+            let topic =
+                json!({ "metadata": { "namespace": namespace }, "spec": { "clusterRef": named } });
+            assert_eq!(names(&topic, &cluster), is_it, "{topic}");
+        }
+    }
 }

@@ -35,12 +35,18 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     }
     brokers.print()?;
     for (kind, head) in [("topics.klamm.io", "TOPIC"), ("consumergroups.klamm.io", "GROUP")] {
-        let all = kubectl.get(&[kind])?;
-        let of_cluster = |it: &&Value| text(&it["spec"]["clusterRef"]["name"]) == name;
+        let (all, lack) = kubectl.naming(cluster, kind)?;
         let mut table = Table::new(&[head, "READY", "WHY"]);
-        for resource in all.iter().filter(of_cluster) {
+        for resource in &all {
             let (reason, message) = ready(resource);
-            table.row([name_of(resource), reason, message]);
+            let name = match &resource["metadata"]["namespace"] {
+                its if *its == cluster["metadata"]["namespace"] => name_of(resource),
+                other => format!("{}/{}", text(other), name_of(resource)),
+            };
+            table.row([name, reason, message]);
+        }
+        if let Some(failure) = lack {
+            table.row(["(other namespaces)", "unknown", failure.message()].map(str::to_owned));
         }
         if !table.is_empty() {
             output::line("")?;
