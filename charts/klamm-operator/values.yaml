@@ -59,3 +59,9 @@ monitoring:
     labelValue: "1"
     # -- Annotations of the ConfigMap, such as the sidecar's `grafana_folder`
     annotations: {}
+  keda:
+    # -- Where KEDA asks for the lag
+    prometheus: http://prometheus-operated.monitoring.svc:9090
+    # -- Deployments of consumers that KEDA is to scale by their group's lag in a topic: `deployment`, `namespace`,
+    # `cluster`, `group`, `topic`, `maxReplicas`, and maybe `recordsPerReplica` (1000) and `clusterNamespace`
+    consumers: []

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::super::evidence::OPERATOR;
 use super::super::site::OPERATOR_RELEASE;
@@ -57,9 +57,15 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// Where the kinds are.
-const MODULE: &str = "github.com/prometheus-operator/prometheus-operator@v0.93.0";
-const KINDS: [&str; 2] = ["podmonitors", "prometheusrules"];
+/// Kinds of others: their Go module, the folder in it, their group and their plural.
+const KINDS: [[&str; 4]; 3] = [
+    [PROMETHEUS, "example/prometheus-operator-crd", "monitoring.coreos.com", "podmonitors"],
+    [PROMETHEUS, "example/prometheus-operator-crd", "monitoring.coreos.com", "prometheusrules"],
+    ["github.com/kedacore/keda/v2@v2.20.1", "config/crd/bases", "keda.sh", "scaledobjects"],
+];
+const PROMETHEUS: &str = "github.com/prometheus-operator/prometheus-operator@v0.93.0";
+/// The group that falls behind, and what its members would be pods of.
+const BEHIND: &str = "billing";
 /// Where the pages are written.
 const PAGES: &str = "target/dashboards/kubernetes";
 const HOUR: Duration = Duration::from_secs(3600);
@@ -68,35 +74,37 @@ const LAG: Duration = Duration::from_secs(20);
 
 fn monitored(stage: &mut Stage<'_>) -> Result<()> {
     let site = stage.site();
-    let folder = kinds()?;
-    for kind in KINDS {
-        let file = folder.join(format!("monitoring.coreos.com_{kind}.yaml"));
+    for [module, folder, group, kind] in KINDS {
+        let file = fetched(module)?.join(folder).join(format!("{group}_{kind}.yaml"));
         let file = file.to_str().context("the module's path is not text")?;
         site.kubectl(&["apply", "--server-side", "-f", file])?;
-        let crd = format!("crd/{kind}.monitoring.coreos.com");
+        let crd = format!("crd/{kind}.{group}");
         site.kubectl(&["wait", "--for=condition=Established", &crd, "--timeout=20s"])?;
     }
     let result = is_seen(stage);
     // Helm finds nothing again whose kind has gone.
     site.install_operator(&["--set", "monitoring.enabled=false"])?;
-    for kind in KINDS {
-        site.kubectl(&["delete", "crd", &format!("{kind}.monitoring.coreos.com")])?;
+    for [_, _, group, kind] in KINDS {
+        site.kubectl(&["delete", "crd", &format!("{kind}.{group}")])?;
     }
     site.install_operator(&[]).and(result)
 }
 
-/// The folder with the kinds of Prometheus' operator.
-fn kinds() -> Result<PathBuf> {
-    let said = cache::run(Command::new("go").args(["mod", "download", "-json", MODULE]))?;
+/// The folder of a Go module.
+fn fetched(module: &str) -> Result<PathBuf> {
+    let said = cache::run(Command::new("go").args(["mod", "download", "-json", module]))?;
     let said: Value = serde_json::from_str(&said)?;
-    let folder = said["Dir"].as_str().context("the module has a folder")?;
-    Ok(Path::new(folder).join("example/prometheus-operator-crd"))
+    Ok(said["Dir"].as_str().context("the module has a folder")?.into())
 }
 
 fn is_seen(stage: &mut Stage<'_>) -> Result<()> {
     let site = stage.site();
+    let consumers = json!([{
+        "deployment": BEHIND, "namespace": stage.namespace(), "cluster": "demo", "group": BEHIND,
+        "topic": witness::TOPIC, "maxReplicas": 3,
+    }]);
     // Whether there is something to tell is seen by the chart itself.
-    site.install_operator(&[])?;
+    site.install_operator(&["--set-json", &format!("monitoring.keda.consumers={consumers}")])?;
     let monitor = site.json(&["-n", OPERATOR, "get", "podmonitor", OPERATOR_RELEASE])?;
     site.kubectl(&["-n", OPERATOR, "get", "prometheusrule", OPERATOR_RELEASE])?;
     let dashboards = format!("{OPERATOR_RELEASE}-dashboards");
@@ -123,11 +131,15 @@ fn shows_all(stage: &Stage<'_>, monitor: &Value) -> Result<()> {
     shop::tell_story(stage)?;
     // A reader of old records, which then falls behind.
     tiers::until_alone(stage, witness::TOPIC, 0)?;
-    klamm(stage, &["consume", witness::TOPIC, "--group", "billing", "--count", "1000"])?;
+    klamm(stage, &["consume", witness::TOPIC, "--group", BEHIND, "--count", "1000"])?;
     mishaps::make_slowly(stage)?;
     let demo = [stage.namespace(), "demo"];
     let dashboards = [("cluster", demo), ("topics", demo), ("operator", [OPERATOR, ""])];
     monitoring::look(&prometheus, &dashboards, begun.elapsed(), Path::new(PAGES))?;
+    let scaled = stage.get("scaledobject", BEHIND)?;
+    let query = scaled["spec"]["triggers"][0]["metadata"]["query"].as_str();
+    let lag = prometheus.value(query.context("KEDA is told what to ask")?)?;
+    ensure!(lag > 0.0, "KEDA is told a lag of {lag}");
     Alerts::of(&prometheus).wait(Duration::ZERO)
 }
 
@@ -176,8 +188,12 @@ fn targets(stage: &Stage<'_>, monitor: &Value) -> Result<Vec<Target>> {
             }
             let name = meta["name"].as_str().context("a pod has a name")?;
             let address = pod["status"]["podIP"].as_str().context("it has an address")?;
-            let cluster = meta["labels"]["klamm.io/cluster"].as_str().unwrap_or_default();
-            targets.push(Target::new(format!("{address}:9644"), [namespace, cluster], name));
+            let taken = monitor["spec"]["podTargetLabels"].as_array().into_iter().flatten();
+            let labels = taken
+                .filter_map(Value::as_str)
+                .filter_map(|label| Some((label, meta["labels"][label].as_str()?)));
+            let target = Target::new(format!("{address}:9644"), namespace, name);
+            targets.push(labels.fold(target, |target, (label, value)| target.with(label, value)));
         }
     }
     Ok(targets)
