@@ -94,12 +94,12 @@ groups:
       # Each time it is back before anybody misses it. Who is restarted in order gets a new pod, and a new series.
       - alert: KlammBrokerRestarts
         expr: |
-          sum by (namespace, klamm_io_cluster, pod) (changes(klamm_process_start_time_seconds[1h])) > 2
+          sum by (namespace, klamm_io_cluster, instance, pod) (changes(klamm_process_start_time_seconds[1h])) > 2
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has ended and begun anew
-            {{ $value }} times within an hour
+            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+            has ended and begun anew {{ $value }} times within an hour
           description: Nobody asked for that. Something ends it, such as too little memory or a disk that fails.
           runbook_url: docs/runbooks/broker-restarts.md
 
@@ -127,15 +127,21 @@ groups:
           description: It was taken away in order, and lacks something still. No other can be restarted meanwhile.
           runbook_url: docs/runbooks/change-stuck.md
 
+      # Where nothing is decided, one that is dead lacks nothing. If it is a controller only, nobody else misses it.
       - alert: KlammVoterBehind
-        expr: max by (namespace, klamm_io_cluster, voter) (klamm_quorum_voter_lag_entries) > 10
+        expr: |
+          max by (namespace, klamm_io_cluster, voter) (klamm_quorum_voter_lag_entries) > 10
+          or (
+            min by (namespace, klamm_io_cluster, voter) (klamm_quorum_voter_up) == 0
+            unless on (namespace, klamm_io_cluster) klamm:restarting:max
+          )
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: >-
             Node {{ $labels.voter }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} does not follow the
             quorum
-          description: It votes on the metadata and lacks {{ $value }} entries. The quorum bears one loss less.
+          description: It votes on the metadata, and does not answer or keep up. The quorum bears one loss less.
           runbook_url: docs/runbooks/quorum.md
 
       - alert: KlammStorageAlmostFull
@@ -244,17 +250,20 @@ groups:
           description: Then it takes no more clients, and cannot begin new segments.
           runbook_url: docs/runbooks/open-files.md
 
+      # By kind: what fails is asked seldom, so reads that go well would hide that nothing can be written.
       - alert: KlammBucketFails
         expr: |
-          sum by (namespace, klamm_io_cluster) (rate(klamm_bucket_request_errors_total[5m]))
-          / sum by (namespace, klamm_io_cluster) (rate(klamm_bucket_requests_total[5m])) > 0.2
+          max by (namespace, klamm_io_cluster) (
+            sum by (namespace, klamm_io_cluster, kind) (rate(klamm_bucket_request_errors_total[5m]))
+            / sum by (namespace, klamm_io_cluster, kind) (rate(klamm_bucket_requests_total[5m])) > 0.2
+          )
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: >-
             The bucket of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} fails
-            {{ $value | humanizePercentage }} of what it is asked
-          description: Old records cannot be read, and new ones stay on disks until those are full.
+            {{ $value | humanizePercentage }} of one kind of requests
+          description: Old records cannot be read, or new ones stay on disks until those are full.
           runbook_url: docs/runbooks/bucket.md
 
       # Late is what its topic's own settings say. A topic that goes there for the first time brings old records along:

@@ -49,6 +49,16 @@ tests:
       - {series: 'klamm_process_open_fds{klamm_io_cluster="open files"}', values: '95x480'}
       - {series: 'klamm_bucket_requests_total{klamm_io_cluster="bucket fails",kind="put"}', values: '0+60x480'}
       - {series: 'klamm_bucket_request_errors_total{klamm_io_cluster="bucket fails",kind="put"}', values: '0+30x480'}
+      - {series: 'klamm_bucket_requests_total{klamm_io_cluster="writes fail",kind="put"}', values: '0+2x480'}
+      - {series: 'klamm_bucket_request_errors_total{klamm_io_cluster="writes fail",kind="put"}', values: '0+2x480'}
+      - {series: 'klamm_bucket_requests_total{klamm_io_cluster="writes fail",kind="get"}', values: '0+600x480'}
+      - {series: 'klamm_bucket_request_errors_total{klamm_io_cluster="writes fail",kind="get"}', values: '0x480'}
+      - {series: 'klamm_quorum_voter_up{klamm_io_cluster="voter silent",voter="2"}', values: '1x480'}
+      - {series: 'klamm_quorum_voter_up{klamm_io_cluster="voter silent",voter="3"}', values: '1x450 0x29'}
+      # Nothing is wrong with this one: each has crashed once, and the job that scrapes them gives no `pod`.
+      - {series: 'klamm_process_start_time_seconds{klamm_io_cluster="once each",instance="a"}', values: '1x450 2x29'}
+      - {series: 'klamm_process_start_time_seconds{klamm_io_cluster="once each",instance="b"}', values: '1x450 2x29'}
+      - {series: 'klamm_process_start_time_seconds{klamm_io_cluster="once each",instance="c"}', values: '1x450 2x29'}
       - {series: 'klamm_bucket_overdue_seconds{klamm_io_cluster="bucket behind"}', values: '0+60x480'}
       - {series: 'klamm_bucket_backlog_bytes{klamm_io_cluster="bucket behind"}', values: '50x480'}
       - {series: 'klamm_group_members{klamm_io_cluster="group stalled",group="billing"}', values: '2x480'}
@@ -73,6 +83,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammPartitionsUnderReplicated",klamm_io_cluster="under-replicated"}'}
           - {value: 1, labels: '{alertname="KlammRestartStuck",klamm_io_cluster="restart stuck"}'}
           - {value: 1, labels: '{alertname="KlammVoterBehind",klamm_io_cluster="voter behind"}'}
+          - {value: 1, labels: '{alertname="KlammVoterBehind",klamm_io_cluster="voter silent"}'}
           - {value: 1, labels: '{alertname="KlammStorageAlmostFull",klamm_io_cluster="full"}'}
           - {value: 1, labels: '{alertname="KlammStorageAlmostFull",klamm_io_cluster="full volume"}'}
           - {value: 1, labels: '{alertname="KlammStorageFillsUp",klamm_io_cluster="fills up"}'}
@@ -85,6 +96,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammRequestsFail",klamm_io_cluster="requests fail"}'}
           - {value: 1, labels: '{alertname="KlammOpenFilesNearLimit",klamm_io_cluster="open files"}'}
           - {value: 1, labels: '{alertname="KlammBucketFails",klamm_io_cluster="bucket fails"}'}
+          - {value: 1, labels: '{alertname="KlammBucketFails",klamm_io_cluster="writes fail"}'}
           - {value: 1, labels: '{alertname="KlammBucketBehind",klamm_io_cluster="bucket behind"}'}
           - {value: 1, labels: '{alertname="KlammGroupStalled",klamm_io_cluster="group stalled"}'}
           - {value: 1, labels: '{alertname="KlammGroupMissesRecords",klamm_io_cluster="group misses"}'}
@@ -105,6 +117,7 @@ tests:
       - {series: 'klamm_cluster_offline_partitions{instance="b"}', values: '_x17 4 4 0x4 4 4 0x13'}
       - {series: 'klamm_quorum_voter_lag_entries{instance="a",voter="1"}', values: '20x7 0x7 stale'}
       - {series: 'klamm_quorum_voter_lag_entries{instance="b",voter="3"}', values: '_x17 20x6 0x15'}
+      - {series: 'klamm_quorum_voter_up{instance="a",voter="2"}', values: '1x2 0x12 stale'}
       - {series: 'klamm_active_controller{instance="a"}', values: '1x15 0x24'}
       - {series: 'klamm_active_controller{instance="b"}', values: '0x16 1x23'}
       - {series: 'klamm_quorum_term{instance="a"}', values: '7x16 8x23'}

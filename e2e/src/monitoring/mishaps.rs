@@ -245,13 +245,8 @@ fn restart_in_order(scene: &mut Scene) -> Result<()> {
 fn one_dies(scene: &mut Scene) -> Result<()> {
     scene.create("alone", "-p 3 -r 1")?;
     scene.create("strict", "-p 1 -r 3 -c min.insync.replicas=3")?;
+    // Next to nothing is decided from then on: as a voter it is missed for its silence.
     scene.kill(&[3])?;
-    // The quorum goes on deciding without it.
-    for days in 10..30_u64 {
-        scene
-            .cluster
-            .does(&format!("topic alter {TOPIC} -c retention.ms={}", days * 86_400_000))?;
-    }
     scene.keep_trying("strict")
 }
 

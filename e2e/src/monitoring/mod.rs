@@ -72,7 +72,8 @@ pub fn of_three_brokers(time: Duration, folder: &Path) -> Result<()> {
 /// The brokers of a cluster, called as the pods of a Cluster with this name would be.
 fn targets(cluster: &Cluster, name: &str) -> Vec<Target> {
     let target = |(id, address): (i32, SocketAddr)| {
-        Target::new(address.to_string(), [WHOSE[0], name], &format!("{name}-{}", id - 1))
+        let pod = format!("{name}-{}", id - 1);
+        Target::new(address.to_string(), WHOSE[0], &pod).with("klamm.io/cluster", name)
     };
     cluster.http().into_iter().map(target).collect()
 }
@@ -106,7 +107,7 @@ pub fn look(
         let mut answered = Vec::new();
         for panel in panels {
             let answer = panel.ask(prometheus, *whose, time)?;
-            if !panels::has_data(&answer) {
+            if !panels::has_data(&answer) || panel.only_falls_back(prometheus, *whose, time)? {
                 wrong.push(format!("{title}: {} shows nothing", panel.title()));
             }
             answered.push((panel, answer));

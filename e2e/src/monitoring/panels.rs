@@ -58,18 +58,11 @@ impl Panel {
     pub(super) fn ask(
         &self,
         prometheus: &Prometheus,
-        [namespace, cluster]: [&str; 2],
+        whose: [&str; 2],
         time: (f64, f64),
     ) -> Result<Answer> {
         let answer = |target: &Value| -> Result<(String, Vec<Series>)> {
-            let query = target["expr"].as_str().unwrap_or_default();
-            let query = query
-                .replace("$__rate_interval", "20s")
-                .replace("$namespace", namespace)
-                .replace("$operator", namespace)
-                .replace("$cluster", cluster)
-                .replace("$topic", ".*")
-                .replace("$group", ".*");
+            let query = query(target, whose);
             let series = if self.text("/type") == "timeseries" {
                 prometheus.between(time, &query)
             } else {
@@ -80,6 +73,40 @@ impl Panel {
         };
         self.list("/targets").iter().map(answer).collect()
     }
+
+    /// Whether it had nothing in all this time but the number that stands where there are no data. The count of alerts is
+    /// left out: none is to fire.
+    ///
+    /// # Errors
+    /// As [`Self::ask`].
+    pub(super) fn only_falls_back(
+        &self,
+        prometheus: &Prometheus,
+        whose: [&str; 2],
+        time: (f64, f64),
+    ) -> Result<bool> {
+        for query in self.list("/targets").iter().map(|target| query(target, whose)) {
+            if let Some((own, _)) = query.rsplit_once("or vector(")
+                && !own.contains("ALERTS")
+                && prometheus.between(time, own)?.is_empty()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// A query of a panel, with Grafana's variables filled in.
+fn query(target: &Value, [namespace, cluster]: [&str; 2]) -> String {
+    let query = target["expr"].as_str().unwrap_or_default();
+    query
+        .replace("$__rate_interval", "20s")
+        .replace("$namespace", namespace)
+        .replace("$operator", namespace)
+        .replace("$cluster", cluster)
+        .replace("$topic", ".*")
+        .replace("$group", ".*")
 }
 
 /// What a series is called where the legend reads `broker {{broker}}`.

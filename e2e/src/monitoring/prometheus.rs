@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::json;
 use tempfile::TempDir;
@@ -73,11 +73,15 @@ pub struct Target {
 }
 
 impl Target {
-    /// A pod in a namespace, of a Cluster if it is a broker's.
-    pub fn new(address: String, [namespace, cluster]: [&str; 2], pod: &str) -> Self {
-        let labels = [("namespace", namespace), ("klamm_io_cluster", cluster), ("pod", pod)];
-        let labels = labels.map(|(label, value)| (label.to_owned(), value.to_owned()));
-        Self { address, labels: BTreeMap::from(labels) }
+    /// A pod in a namespace.
+    pub fn new(address: String, namespace: &str, pod: &str) -> Self {
+        Self { address, labels: BTreeMap::new() }.with("namespace", namespace).with("pod", pod)
+    }
+
+    /// With a label of the pod, called as Prometheus' operator calls it.
+    pub fn with(mut self, label: &str, value: &str) -> Self {
+        self.labels.insert(label.replace(['.', '/'], "_"), value.to_owned());
+        self
     }
 }
 
@@ -214,6 +218,17 @@ impl Prometheus {
         until_each(Duration::from_secs(1), &format!("{count} targets are up"), READY_LIMIT, || {
             Ok((self.now("up{job=\"klamm\"} == 1")?.len() == count).then_some(()))
         })
+    }
+
+    /// The one number that a query gives now.
+    ///
+    /// # Errors
+    /// When it is wrong, or gives none, or several.
+    pub fn value(&self, query: &str) -> Result<f64> {
+        match self.now(query)?.iter().flat_map(Series::points).collect::<Vec<_>>()[..] {
+            [(_, value)] => Ok(value),
+            ref others => bail!("{query} gives {} numbers", others.len()),
+        }
     }
 
     /// What a query gives now.

@@ -12,6 +12,7 @@ const IS_SAFE: &str = "
       + (sum(klamm_active_controller{of}) < bool 1), 1)
     + clamp_max(
       (sum(klamm_under_replicated_partitions{of}) > bool 0)
+      + ((min(klamm_quorum_voter_up{of}) or vector(1)) < bool 1)
       + ((max(klamm_cluster_brokers{of,state=\"fenced\"}) or vector(0)) > bool 0), 1)
     or vector(4)";
 const SAFETY: &[Step] = &[

@@ -120,7 +120,7 @@ fn looks() -> Row {
 }
 
 fn requests() -> Row {
-    let slowest = "histogram_quantile(0.99, sum by (api, le) (
+    let slowest = "histogram_quantile(0.99, sum by (pod, le) (
         rate(klamm_operator_broker_request_duration_seconds_bucket{of}[$__rate_interval])))";
     let refused = "sum by (verb, resource, code) (
         rate(klamm_operator_api_requests_total{of,code!~\"2..\"}[$__rate_interval]))";
@@ -128,9 +128,9 @@ fn requests() -> Row {
         Panel::lines(
             "Requests to Kubernetes",
             "reqps",
-            "When nothing changes, only the lease is renewed.",
-            "{{verb}} {{resource}}",
-            ["sum by (verb, resource) (", &rate("klamm_operator_api_requests_total"), ")"].concat(),
+            "When nothing changes, only the lease (`get`, `update`) and the watches are renewed.",
+            "{{verb}}",
+            ["sum by (verb) (", &rate("klamm_operator_api_requests_total"), ")"].concat(),
         ),
         Panel::lines(
             "Refused by Kubernetes, or not answered",
@@ -142,8 +142,8 @@ fn requests() -> Row {
         Panel::lines(
             "Latency of brokers, p99",
             "s",
-            "Brokers that are away answer nobody.",
-            "{{api}}",
+            "Of all that the operator asks them. Brokers that are away answer nobody.",
+            "{{pod}}",
             slowest,
         ),
     ];

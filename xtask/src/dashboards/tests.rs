@@ -72,7 +72,8 @@ fn whoever_names_a_metric_names_one_that_there_is() {
     let reference = read("docs/reference/metrics.md");
     let known: BTreeSet<&str> = words(&reference, "klamm_").collect();
     let mut paths = [files("charts/klamm-operator/rules"), files("docs/runbooks")].concat();
-    paths.extend(["docs/operations/monitor.md", "examples/keda.yaml"].map(|it| root().join(it)));
+    let others = ["docs/operations/monitor.md", "charts/klamm-operator/templates/keda.yaml"];
+    paths.extend(others.map(|it| root().join(it)));
     let read = |path: &PathBuf| std::fs::read_to_string(path).expect("it can be read");
     let made = dashboards();
     for text in made.iter().map(Dashboard::file).chain(paths.iter().map(read)) {

@@ -1,6 +1,11 @@
 //! What this broker is to the cluster; and of the cluster as a whole, what the active controller alone tells.
 
+use std::time::Duration;
+
 use engine::metadata::Drain;
+
+/// One that is well answers several times in a second.
+const VOTER_SILENT_MAX: Duration = Duration::from_secs(5);
 
 metrics! {
     /// 1 if clients are to come to this broker, as `/readyz` says.
@@ -36,6 +41,15 @@ metrics! {
         let end = quorum.voters.iter().filter_map(|voter| voter.log_end).max().unwrap_or(0);
         for voter in &quorum.voters {
             to.of(&[&voter.id.to_string()], end - voter.log_end.unwrap_or(0));
+        }
+    };
+
+    /// 1 if a voter has answered within the last five seconds. Told by the active controller.
+    Gauge quorum_voter_up(voter) = |seen, to| {
+        let Some(quorum) = seen.quorum.as_ref().filter(|_| seen.is_controller) else { return };
+        for voter in &quorum.voters {
+            let is_up = voter.answered.is_some_and(|ago| ago <= VOTER_SILENT_MAX);
+            to.of(&[&voter.id.to_string()], u64::from(is_up));
         }
     };
 
