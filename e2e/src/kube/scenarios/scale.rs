@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::super::evidence::OPERATOR;
 use super::super::invariants::writes;
-use super::super::stage::condition;
+use super::super::stage::{condition, until};
 use super::super::{Scenario, Stage};
-use super::{cluster, topic};
+use super::{cluster, klamm, topic};
 use crate::process::{memory, until_each};
 
 pub(super) const ALL: &[Scenario] = &[
@@ -56,6 +56,7 @@ const QUIET_CPU_S: f64 = 3.0;
 const LAST_LOOKS: Duration = Duration::from_secs(20);
 const CLUSTERS: usize = 100;
 const REQUESTS: &str = "klamm_operator_api_requests_total";
+const LOOKS: &str = "klamm_operator_reconciles_total";
 
 fn thousand(stage: &mut Stage<'_>) -> Result<()> {
     let took = make_topics(stage, 1)?;
@@ -68,8 +69,21 @@ fn ten_thousand(stage: &mut Stage<'_>) -> Result<()> {
     let holder = fresh_operator(stage)?;
     make_topics(stage, 10)?;
     is_quiet(stage, &holder)?;
-    has_taken_at_most(stage, OPERATOR_BYTES_AT_MOST)?;
-    delete_all(stage, "topics")
+    is_made_again(stage, "topic-0042")?;
+    delete_all(stage, "topics")?;
+    has_taken_at_most(stage, OPERATOR_BYTES_AT_MOST)
+}
+
+/// Being quiet, it has not stopped to listen: a topic that somebody deletes with a client comes back.
+fn is_made_again(stage: &mut Stage<'_>, name: &str) -> Result<()> {
+    let id = || anyhow::Ok(stage.get("topic.klamm.io", name)?["status"]["topicId"].take());
+    let (before, begun) = (id()?, Instant::now());
+    klamm(stage, &["topic", "delete", name])?;
+    until("it is there again", READY, || {
+        Ok(Some(id()?).filter(|it| it.is_string() && *it != before))
+    })?;
+    stage.figure("made_again_s", begun.elapsed().as_secs_f64());
+    Ok(())
 }
 
 fn hundred_clusters(stage: &mut Stage<'_>) -> Result<()> {
@@ -145,22 +159,24 @@ fn fresh_operator(stage: &Stage<'_>) -> Result<String> {
 
 /// Tells how many requests the operator has made, and what it does in the next minute, in which it may write nothing.
 fn is_quiet(stage: &mut Stage<'_>, holder: &str) -> Result<()> {
-    let told = |series| stage.metric(OPERATOR, holder, series);
     let so_far = || {
-        let asked = told("klamm_operator_broker_request_duration_seconds_count").unwrap_or(0.0);
-        anyhow::Ok((told(REQUESTS)?, asked, told("klamm_operator_cpu_seconds_total")?))
+        let told = |series| stage.metric(OPERATOR, holder, series);
+        anyhow::Ok((told(REQUESTS)?, told(LOOKS)?, told("klamm_operator_cpu_seconds_total")?))
     };
     let wrote = writes(stage)?.len();
     std::thread::sleep(LAST_LOOKS);
-    let (requests, asked, cpu_s) = so_far()?;
+    let (requests, looks, cpu_s) = so_far()?;
     std::thread::sleep(QUIET);
-    let (more_requests, more_asked, more_cpu_s) = so_far()?;
+    let (more_requests, more_looks, more_cpu_s) = so_far()?;
     let restarts = "-o=jsonpath={.status.containerStatuses[0].restartCount}";
     let restarts = stage.site().kubectl(&["-n", OPERATOR, "get", "pod", holder, restarts])?;
     ensure!(restarts == "0", "the operator was restarted {restarts} times");
+    let log = stage.site().kubectl(&["-n", OPERATOR, "logs", holder])?;
+    let terms = log.matches("this operator leads").count();
+    ensure!(terms == 1, "the operator began to lead {terms} times");
     stage.figure("requests", requests);
     stage.figure("quiet_requests", more_requests - requests);
-    stage.figure("quiet_broker_requests", more_asked - asked);
+    stage.figure("quiet_looks", more_looks - looks);
     stage.figure("quiet_cpu_s", more_cpu_s - cpu_s);
     ensure!(more_cpu_s - cpu_s <= QUIET_CPU_S, "it is busy with nothing");
     let more = writes(stage)?.split_off(wrote);
@@ -186,22 +202,27 @@ fn items(stage: &Stage<'_>, path: &str) -> Result<Vec<Value>> {
 
 fn create(stage: &Stage<'_>, kind: &str, resources: &[String]) -> Result<()> {
     let (api, path) = (stage.api(), &path(stage, kind));
+    side_by_side(resources, |it| api.create(path, it))
+}
+
+/// Makes a request for each, [`AT_ONCE`] at a time.
+fn side_by_side<T: Sync>(all: &[T], ask: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
     std::thread::scope(|scope| {
-        let created: Vec<_> = resources
-            .chunks(resources.len().div_ceil(AT_ONCE))
-            .map(|some| scope.spawn(move || some.iter().try_for_each(|it| api.create(path, it))))
+        let asking: Vec<_> = all
+            .chunks(all.len().div_ceil(AT_ONCE))
+            .map(|some| scope.spawn(|| some.iter().try_for_each(&ask)))
             .collect();
-        created.into_iter().try_for_each(|it| it.join().expect("a request does not panic"))
+        asking.into_iter().try_for_each(|it| it.join().expect("a request does not panic"))
     })
 }
 
 /// So many would not go in the time that a namespace has.
 fn delete_all(stage: &mut Stage<'_>, kind: &str) -> Result<()> {
-    let (begun, path) = (Instant::now(), path(stage, kind));
-    for resource in items(stage, &path)? {
+    let (begun, api, path) = (Instant::now(), stage.api(), path(stage, kind));
+    side_by_side(&items(stage, &path)?, |resource| {
         let name = resource["metadata"]["name"].as_str().context("it has a name")?;
-        stage.api().delete(&format!("{path}/{name}"))?;
-    }
+        api.delete(&format!("{path}/{name}"))
+    })?;
     until_each(Duration::from_secs(2), "all are gone", 5 * GIVEN_UP, || {
         Ok(items(stage, &format!("{path}?limit=1"))?.is_empty().then_some(()))
     })?;
