@@ -134,6 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "a device, not a file of ours")]
     fn a_process_is_told_what_it_takes() {
         let before = usage().unwrap();
         assert!((1u64 << 16..1 << 40).contains(&before.resident_bytes), "{before:?}");
