@@ -83,6 +83,9 @@ settings! {
         remote_copy_max_lag_ms: i64 = row("klamm.remote.copy.max.lag.ms", Kind::Long, "3600000")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("klamm.remote.copy.max.lag.ms")]);
+        /// Whether the broker decompresses each produced batch and validates its records. Turning it off saves CPU, but
+        /// a faulty producer can then store a batch that blocks consumers.
+        validate_compressed: bool = row("klamm.validate.compressed", Kind::Boolean, "true");
         /// The leaders, as `partition:broker`, that send to followers at no more than
         /// `leader.replication.throttled.rate` while these are not in sync; `*` is all.
         leader_throttled_replicas: ThrottledReplicas =
