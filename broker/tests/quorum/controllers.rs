@@ -72,7 +72,7 @@ fn clients_hear_of_brokers_only_and_brokers_alone_hold_replicas() {
         let refused = ask(cluster, through, request).await.topics.remove(0);
         assert_eq!(refused.error_code, ErrorCode::InvalidReplicaAssignment.number());
         let why = refused.error_message.expect("it says why");
-        assert!(why.contains("controller only"), "{why}");
+        assert!(why.contains("dedicated controller"), "{why}");
     });
 }
 

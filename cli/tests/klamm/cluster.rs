@@ -95,7 +95,7 @@ fn a_broker_is_drained_under_load_and_a_second_lease_is_refused() {
     up.ok("cluster lease acquire 3 --holder first");
     let second = up.run("cluster lease acquire 2 --holder second");
     assert_eq!(second.code, 1, "{second:?}");
-    assert!(second.err.contains("first holds the lease, for broker 3"), "{second:?}");
+    assert!(second.err.contains("first holds the lease for broker 3"), "{second:?}");
     assert!(second.err.contains("hint: "), "{second:?}");
     up.ok("cluster drain 3 --wait --within 60s");
     assert_eq!(broker(&up, 3, "replicas"), 0);

@@ -115,14 +115,17 @@ fn a_level_is_finalized_and_lowered_again() {
         "{features}"
     );
     let refused = up.run("cluster finalize --level 1");
-    assert!(refused.code == 1 && refused.err.contains("hint: ask for a downgrade"), "{refused:?}");
+    assert!(refused.code == 1 && refused.err.contains("hint: request a downgrade"), "{refused:?}");
     let dry = up.ok("cluster finalize --level 1 --downgrade --dry-run");
     assert!(dry.contains("would go from level 3 to 1"), "{dry}");
     assert_eq!(level(), 3, "nothing has changed");
     up.ok("cluster finalize --level 1 --downgrade");
     assert_eq!(level(), 1);
     let drain = up.run("cluster drain 1");
-    assert!(drain.code == 1 && drain.err.contains("hint: `klamm cluster finalize`"), "{drain:?}");
+    assert!(
+        drain.code == 1 && drain.err.contains("then run `klamm cluster finalize`"),
+        "{drain:?}"
+    );
     let done = up.ok("cluster finalize");
     assert!(done.contains("went from level 1 to 3"), "{done}");
     assert!(up.ok("cluster finalize").contains("at level 3 already"));

@@ -91,7 +91,7 @@ pub fn dump(disk: &dyn Disk, dir: &Path, each: &mut dyn FnMut(Line)) -> io::Resu
         let text = String::from_utf8_lossy(&disk.read(&path)?).into_owned();
         each(match name::parse_metadata(&text) {
             Some(topic_id) => Line::TopicId(topic_id),
-            None => problem(&path, "names no topic id"),
+            None => problem(&path, "contains no topic id"),
         });
     }
     if has(name::EPOCHS) {
@@ -257,7 +257,10 @@ impl IndexCheck<OffsetEntry> {
             self.entries.next();
             let (offset, says) = (base + i64::from(entry.offset), entry.position);
             if offset != last {
-                each(problem(&self.path, format!("offset {offset} ends no batch")));
+                each(problem(
+                    &self.path,
+                    format!("offset {offset} is not the last offset of a batch"),
+                ));
             } else if u64::from(says) != position {
                 let text = format!("offset {offset} is at position {position}, index says {says}");
                 each(problem(&self.path, text));

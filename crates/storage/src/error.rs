@@ -20,7 +20,7 @@ pub enum AppendError {
     #[error(transparent)]
     Sequence(#[from] SequenceError),
     /// A follower was sent records that do not continue its log. → `KAFKA_STORAGE_ERROR`, refetch.
-    #[error("records from offset {found} do not continue the log at {expected}")]
+    #[error("cannot append records at offset {found}: the log end offset is {expected}")]
     NotContiguous {
         /// The log's end.
         expected: Offset,
@@ -28,7 +28,7 @@ pub enum AppendError {
         found: Offset,
     },
     /// A follower was sent records of an older leader than those it has.
-    #[error("records of leader epoch {found} come after those of {current}")]
+    #[error("cannot append records of leader epoch {found}: the log is at epoch {current}")]
     EpochWentBack {
         /// The newest epoch in the log.
         current: i32,
@@ -37,13 +37,16 @@ pub enum AppendError {
     },
     /// The volume is full, or too many files are open. → `KAFKA_STORAGE_ERROR`; the log still serves reads, and later
     /// appends.
-    #[error("no space left for {path}, or too many files are open: free some or lower retention")]
+    #[error(
+        "no space left for {path}, or too many open files; hint: free disk space, lower retention \
+         or raise the open file limit"
+    )]
     DiskFull {
         /// The file that could not grow.
         path: PathBuf,
     },
     /// The log is out of service (see [`crate::PartitionLog::failure`]). → `KAFKA_STORAGE_ERROR`.
-    #[error("log is out of service: {0}")]
+    #[error("log is offline: {0}")]
     Failed(String),
 }
 

@@ -285,7 +285,7 @@ impl LogDir {
                 }
                 Err(error) => {
                     let path = path.display();
-                    tracing::warn!(%path, %error, "a folder that was set aside cannot be removed");
+                    tracing::warn!(%path, %error, "cannot remove a stray partition directory");
                 }
             }
         }
@@ -427,7 +427,10 @@ impl LogDir {
         if let Some(boot) = disk.boot_id(root).filter(|_| !is_same_boot)
             && let Err(error) = disk.write_atomic(&root.join(BOOT), boot.as_bytes())
         {
-            tracing::warn!(%error, "cannot note that the logs were opened: the next start takes longer");
+            tracing::warn!(
+                %error,
+                "cannot write the boot id file; the next start will take longer"
+            );
         }
     }
 
@@ -437,7 +440,7 @@ impl LogDir {
         if let Err(error) = self.inner.disk.remove_file(&self.inner.root.join(BOOT))
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(%error, "cannot note that the disk has failed");
+            tracing::warn!(%error, "cannot remove the boot id file after a disk failure");
         }
     }
 

@@ -74,7 +74,7 @@ impl EncodedRecord {
 
 /// A record of `__consumer_offsets` that does not decode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a record of __consumer_offsets does not decode: {0}")]
+#[error("cannot decode a record of __consumer_offsets: {0}")]
 pub struct RecordError(pub String);
 
 impl From<DecodeError> for RecordError {
@@ -364,7 +364,7 @@ fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
         if !ids.insert((false, &member.member_id))
             || instance.is_some_and(|instance| !ids.insert((true, instance)))
         {
-            return Err(RecordError(format!("two members named {}", member.member_id)));
+            return Err(RecordError(format!("duplicate member {}", member.member_id)));
         }
         members.push(MemberSnapshot {
             id: shared(&member.member_id),
@@ -410,7 +410,7 @@ fn encode_reset(reset: &Reset) -> Result<Bytes, EncodeError> {
 fn decode_reset(token: &Arc<str>, mut r: Reader) -> Result<Reset, RecordError> {
     let version = r.i16()?;
     if version != RESET_VALUE {
-        return Err(RecordError(format!("a reset journal of version {version}")));
+        return Err(RecordError(format!("unsupported offset reset journal version {version}")));
     }
     let (generation, at_ms) = (r.i32()?, r.i64()?);
     let mut overwritten = BTreeSet::new();

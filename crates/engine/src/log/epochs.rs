@@ -27,7 +27,7 @@ pub struct Epochs {
 
 /// Why a `leader-epoch-checkpoint` cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("leader epoch checkpoint is damaged at line {line}")]
+#[error("leader epoch checkpoint is corrupt at line {line}")]
 pub struct EpochsError {
     /// The line, from 1.
     pub line: usize,

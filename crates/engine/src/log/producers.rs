@@ -48,7 +48,7 @@ pub enum SequenceError {
         found: i32,
     },
     /// → `INVALID_PRODUCER_EPOCH`.
-    #[error("producer {producer_id} has epoch {found}, but {current} has been seen")]
+    #[error("producer {producer_id} sent epoch {found}, but its current epoch is {current}")]
     StaleEpoch {
         /// The producer.
         producer_id: i64,
@@ -58,7 +58,7 @@ pub enum SequenceError {
         found: i16,
     },
     /// → `TRANSACTION_COORDINATOR_FENCED`: the marker's coordinator has been replaced.
-    #[error("coordinator epoch {found} for producer {producer_id} is stale: {current} was seen")]
+    #[error("coordinator epoch {found} for producer {producer_id} is stale: current is {current}")]
     StaleCoordinator {
         /// The producer.
         producer_id: i64,

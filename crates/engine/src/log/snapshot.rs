@@ -20,13 +20,13 @@ const ENTRY_LEN: usize = 46;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// A newer format.
-    #[error("producer snapshot has version {0}, only 1 is known")]
+    #[error("unsupported producer snapshot version {0}, expected 1")]
     Version(i16),
     /// Torn or rotten.
     #[error("producer snapshot does not match its checksum")]
     Checksum,
     /// The count does not fit the length.
-    #[error("producer snapshot of {0} bytes has an impossible length")]
+    #[error("producer snapshot has an invalid length of {0} bytes")]
     Length(usize),
 }
 

@@ -56,15 +56,15 @@ impl Registration {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterBrokerError {
     /// Two processes with one id.
-    #[error("broker {id} is already registered by another process that is alive")]
+    #[error("broker {id} is already registered by another running process")]
     Duplicate {
         /// The id.
         id: BrokerId,
     },
     /// It could not read what the others write.
     #[error(
-        "broker {id} does not support level {level} of {feature}, which is finalized; hint: run a newer \
-         version there"
+        "broker {id} does not support the finalized level {level} of {feature}; hint: upgrade the \
+         broker"
     )]
     Feature {
         /// The id.
@@ -75,14 +75,15 @@ pub enum RegisterBrokerError {
         level: i16,
     },
     /// Nobody could reach it.
-    #[error("broker {id} names no listener")]
+    #[error("broker {id} has no listeners")]
     NoListeners {
         /// The id.
         id: BrokerId,
     },
     /// Clients would not find what it holds.
     #[error(
-        "node {id} holds replicas and would be a controller only; hint: drain it first, or give it both roles"
+        "node {id} holds replicas and cannot become a dedicated controller; hint: drain it first, \
+         or give it both roles"
     )]
     HoldsReplicas {
         /// The id.

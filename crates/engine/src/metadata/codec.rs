@@ -23,17 +23,18 @@ use super::record::{Record, Resource};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeRecordError {
     /// The bytes end inside a field.
-    #[error("the record ends inside a field: {field}")]
+    #[error("the record is truncated in field {field}")]
     Short {
         /// The field.
         field: &'static str,
     },
     /// Bytes are left over.
-    #[error("{0} bytes follow the record's last field")]
+    #[error("{0} unexpected bytes at the end of the record")]
     Trailing(usize),
     /// Written by a newer build.
     #[error(
-        "unknown metadata record: kind {kind} version {version}; hint: a newer klamm wrote it, run that one"
+        "unknown metadata record: kind {kind} version {version}; hint: it was written by a newer \
+         version of klamm; upgrade this node"
     )]
     Unknown {
         /// The kind found.
@@ -42,7 +43,7 @@ pub enum DecodeRecordError {
         version: u8,
     },
     /// A field holds what it cannot hold.
-    #[error("the field {field} cannot hold what was found")]
+    #[error("invalid value in field {field}")]
     Invalid {
         /// The field.
         field: &'static str,

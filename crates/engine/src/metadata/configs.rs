@@ -72,34 +72,34 @@ impl ConfigOperation {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterConfigsError {
     /// Kafka answers INVALID_REQUEST.
-    #[error("the request names this resource more than once")]
+    #[error("duplicate resource in the request")]
     DuplicateResource,
     /// Kafka answers INVALID_REQUEST.
-    #[error("the request names a setting more than once: {key}")]
+    #[error("duplicate setting in the request: {key}")]
     DuplicateKey {
         /// The key.
         key: String,
     },
     /// Kafka answers INVALID_REQUEST.
-    #[error("a setting needs a value; hint: IncrementalAlterConfigs deletes one: {key}")]
+    #[error("null value for setting {key}; hint: use IncrementalAlterConfigs to delete a setting")]
     NullValue {
         /// The key.
         key: String,
     },
     /// Kafka answers INVALID_CONFIG.
-    #[error("only a list can be appended to or subtracted from: {key}")]
+    #[error("cannot append to or subtract from {key}: it is not a list")]
     NotAList {
         /// The key.
         key: String,
     },
     /// Kafka answers UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such topic: {topic}")]
+    #[error("topic {topic} does not exist")]
     UnknownTopic {
         /// The topic.
         topic: String,
     },
     /// Kafka answers BROKER_ID_NOT_REGISTERED.
-    #[error("there is no such broker: {id}")]
+    #[error("broker {id} is not registered")]
     UnknownBroker {
         /// The broker.
         id: BrokerId,
@@ -402,18 +402,18 @@ mod tests {
             ),
             (
                 &[("segment.ms", Op::Set, Some("1")), ("segment.ms", Op::Delete, None)],
-                expect![[r#""t" the request names a setting more than once: segment.ms {}"#]],
+                expect![[r#""t" duplicate setting in the request: segment.ms {}"#]],
             ),
             (
                 &[("segment.ms", Op::Set, None)],
                 expect![[
-                    r#""t" a setting needs a value; hint: IncrementalAlterConfigs deletes one: segment.ms {}"#
+                    r#""t" null value for setting segment.ms; hint: use IncrementalAlterConfigs to delete a setting {}"#
                 ]],
             ),
             (
                 &[("segment.ms", Op::Append, Some("1"))],
                 expect![[
-                    r#""t" only a list can be appended to or subtracted from: segment.ms {}"#
+                    r#""t" cannot append to or subtract from segment.ms: it is not a list {}"#
                 ]],
             ),
             (
@@ -449,9 +449,9 @@ mod tests {
             &cluster,
             &reply,
             &expect![[r#"
-            "t" the request names this resource more than once {}
-            "no" there is no such topic: no {}
-            "7" there is no such broker: 7 {}"#]],
+            "t" duplicate resource in the request {}
+            "no" topic no does not exist {}
+            "7" broker 7 is not registered {}"#]],
         );
     }
 

@@ -85,7 +85,7 @@ pub struct FeatureUpdate {
 
 /// Why no feature was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{name} cannot have the level {level}: {why}")]
+#[error("cannot set {name} to level {level}: {why}")]
 pub struct UpdateFeaturesError {
     /// The first feature in the way.
     pub name: String,
@@ -99,17 +99,18 @@ pub struct UpdateFeaturesError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureProblem {
     /// This build does not know it.
-    #[error("there is no such feature here")]
+    #[error("unknown feature")]
     Unknown,
     /// It is named twice.
-    #[error("the feature is named twice")]
+    #[error("duplicate feature in the request")]
     Duplicate,
     /// The active controller runs a build that cannot have it.
     #[error("the active controller supports levels {} to {}", .0.start(), .0.end())]
     Controller(RangeInclusive<i16>),
     /// A registered broker could not read what is written then.
     #[error(
-        "broker {id} does not support it{}; hint: run a newer version there, or unregister it if it is gone",
+        "broker {id} does not support it{}; hint: upgrade the broker, or unregister it if it has \
+         been removed",
         levels(supported.as_ref())
     )]
     Broker {
@@ -120,29 +121,35 @@ pub enum FeatureProblem {
     },
     /// Only an upgrade was asked for.
     #[error(
-        "it has the level {0} now, and only an upgrade was asked for; hint: ask for a downgrade"
+        "the current level is {0}, and the request only allows an upgrade; hint: request a \
+         downgrade"
     )]
     Downgrade(i16),
     /// Only a downgrade was asked for.
-    #[error("it has the level {0} now, and a downgrade was asked for")]
+    #[error("the current level is {0}, and the request only allows a downgrade")]
     Upgrade(i16),
     /// Something is there that the lower level does not have.
-    #[error("{0}; hint: end that first, or ask for an unsafe downgrade, which drops it")]
+    #[error(
+        "{0}; hint: resolve that first, or \
+         request an unsafe downgrade to discard the state"
+    )]
     Lost(String),
     /// Something is there that the lower level does not have, and that nobody may drop: records that are nowhere else.
-    #[error("old segments of {0} are nowhere but in the bucket; hint: delete the topic first")]
+    #[error(
+        "topic {0} has segments that exist only in remote storage; hint: delete the topic first"
+    )]
     Tiered(Arc<str>),
 }
 
 fn levels(supported: Option<&SupportedFeature>) -> String {
-    supported.map_or(String::new(), |it| format!(", but levels {} to {}", it.min, it.max))
+    supported.map_or(String::new(), |it| format!(" (it supports levels {} to {})", it.min, it.max))
 }
 
 /// Something needs a level that is not finalized yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this needs level {needed} of {METADATA_VERSION}, and {finalized} is finalized; \
-     hint: `klamm cluster finalize` once all brokers run a version that has it"
+    "this operation requires level {needed} of {METADATA_VERSION}, but the finalized level is \
+     {finalized}; hint: upgrade all brokers, then run `klamm cluster finalize`"
 )]
 pub struct LevelTooLow {
     /// The level that it needs.
@@ -265,7 +272,7 @@ impl Controller<'_> {
     /// What there is that a level of the metadata does not have, and what ends it.
     fn lost_below(&self, level: i16) -> Vec<(String, Record)> {
         let remnants = self.image.remnants().map(|topic_id| {
-            let what = format!("objects of the deleted topic {topic_id} are in the bucket");
+            let what = format!("objects of the deleted topic {topic_id} are still in the bucket");
             (what, Record::Remnant { topic_id, is_left: false })
         });
         let drains = self.image.drains().map(|(id, _)| {
@@ -275,7 +282,7 @@ impl Controller<'_> {
             ("the brokers are being balanced".to_owned(), Record::Balance { is_asked: false })
         });
         let what = match self.image.life() {
-            Some(_) => Some("the bucket is this cluster's"),
+            Some(_) => Some("this cluster owns the bucket"),
             None => self.image.is_copy().then_some("this cluster is a read-only copy"),
         };
         let life = what.map(|what| (what.to_owned(), Record::Life { life: None }));

@@ -64,13 +64,12 @@ fn a_broker_that_supports_less_joins_until_the_level_is_finalized() {
     assert!(cluster.run(|c| c.register_broker(supporting(3, 1, 1))).is_ok());
     let refused = cluster.update(2, UpdateType::Upgrade).unwrap_err();
     let FeatureProblem::Broker { id: BrokerId(3), .. } = refused else { panic!("{refused:?}") };
-    assert!(refused.to_string().contains("but levels 1 to 1; hint: "), "{refused}");
+    assert!(refused.to_string().contains("(it supports levels 1 to 1); hint: "), "{refused}");
     let epoch = cluster.image.broker(BrokerId(3)).unwrap().epoch;
     cluster.run(|c| c.unregister_broker(BrokerId(3), epoch)).unwrap();
     cluster.update(2, UpdateType::Upgrade).unwrap();
     let refused = cluster.run(|c| c.register_broker(supporting(3, 1, 1))).unwrap_err();
-    let said =
-        "broker 3 does not support level 2 of klamm.metadata.version, which is finalized; hint: ";
+    let said = "broker 3 does not support the finalized level 2 of klamm.metadata.version; hint: ";
     assert!(refused.to_string().starts_with(said), "{refused}");
     let nothing = Registration { features: Vec::new(), ..registration(3, 1) };
     assert!(cluster.run(|c| c.register_broker(nothing)).is_err(), "it does not know the feature");
@@ -127,7 +126,7 @@ fn what_needs_a_level_is_refused_below_it_and_ends_with_it() {
     let mut cluster = Cluster::of(2).at_level(1);
     let refused = cluster.run(|c| c.drain_broker(id, drain)).unwrap_err();
     assert!(matches!(&refused, DrainBrokerError::LevelTooLow(it) if it.needed == LEVEL_OF_UPKEEP));
-    assert!(refused.to_string().contains("hint: `klamm cluster finalize`"), "{refused}");
+    assert!(refused.to_string().contains("then run `klamm cluster finalize`"), "{refused}");
     assert_eq!(cluster.run(|c| c.drain_broker(id, None)), Ok(()), "there is none to end");
     let refused = cluster.run(|c| c.ask_for_balance(true)).unwrap_err();
     assert_eq!(refused.needed, LEVEL_OF_UPKEEP);

@@ -4,19 +4,19 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
     /// No name at all.
-    #[error("a topic needs a name")]
+    #[error("topic name must not be empty")]
     Empty,
     /// `.` and `..` are directories.
-    #[error("a topic cannot be called . or ..")]
+    #[error("topic name must not be '.' or '..'")]
     Dots,
     /// More than 249 characters.
-    #[error("a topic's name has at most 249 characters, found {found}")]
+    #[error("topic name must be at most 249 characters, found {found}")]
     Long {
         /// How many.
         found: usize,
     },
     /// A character outside of `[a-zA-Z0-9._-]`.
-    #[error("a topic's name holds ASCII letters, digits, '.', '_' and '-' only: {name:?}")]
+    #[error("topic name may contain only ASCII letters, digits, '.', '_' and '-': {name:?}")]
     Characters {
         /// The name.
         name: String,
@@ -69,13 +69,16 @@ mod tests {
             assert_eq!(check_topic_name(good), Ok(()), "{good}");
         }
         for (bad, expected) in [
-            ("", "a topic needs a name"),
-            (".", "a topic cannot be called . or .."),
-            ("..", "a topic cannot be called . or .."),
-            ("a b", "a topic's name holds ASCII letters, digits, '.', '_' and '-' only: \"a b\""),
-            ("a/b", "a topic's name holds ASCII letters, digits, '.', '_' and '-' only: \"a/b\""),
-            ("é", "a topic's name holds ASCII letters, digits, '.', '_' and '-' only: \"é\""),
-            ("a\0", "a topic's name holds ASCII letters, digits, '.', '_' and '-' only: \"a\\0\""),
+            ("", "topic name must not be empty"),
+            (".", "topic name must not be '.' or '..'"),
+            ("..", "topic name must not be '.' or '..'"),
+            ("a b", "topic name may contain only ASCII letters, digits, '.', '_' and '-': \"a b\""),
+            ("a/b", "topic name may contain only ASCII letters, digits, '.', '_' and '-': \"a/b\""),
+            ("é", "topic name may contain only ASCII letters, digits, '.', '_' and '-': \"é\""),
+            (
+                "a\0",
+                "topic name may contain only ASCII letters, digits, '.', '_' and '-': \"a\\0\"",
+            ),
         ] {
             assert_eq!(check_topic_name(bad).unwrap_err().to_string(), expected);
         }

@@ -218,13 +218,13 @@ pub enum Resource {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResourceError {
     /// Loggers and client metrics have no settings here.
-    #[error("resources of type {0} have no settings here")]
+    #[error("unsupported config resource type {0}")]
     Type(i8),
     /// A broker is named by its id.
-    #[error("the name of a broker resource is a node id, or empty for all brokers: {0:?}")]
+    #[error("a broker resource name must be a node id, or empty for all brokers: {0:?}")]
     BrokerName(String),
     /// A name is needed.
-    #[error("the resource has no name")]
+    #[error("the resource name must not be empty")]
     Unnamed,
 }
 

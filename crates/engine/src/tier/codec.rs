@@ -38,23 +38,24 @@ const MANIFEST: u8 = 2;
 pub enum DecodeTierError {
     /// Written by a newer build.
     #[error(
-        "the object has version {0}, only 1 is known; hint: a newer klamm wrote it, run that one"
+        "unsupported object version {0}, expected 1; hint: it was written by a newer version of \
+         klamm; upgrade this node"
     )]
     Version(i16),
     /// Damaged, or another object.
     #[error("the object does not match its checksum")]
     Checksum,
     /// It ends inside a field.
-    #[error("the object ends inside a field: {field}")]
+    #[error("the object is truncated in field {field}")]
     Short {
         /// The field.
         field: &'static str,
     },
     /// Bytes are left over.
-    #[error("{0} bytes follow the object's last field")]
+    #[error("{0} unexpected bytes at the end of the object")]
     Trailing(usize),
     /// A field holds what it cannot hold.
-    #[error("the field {field} cannot hold what was found")]
+    #[error("invalid value in field {field}")]
     Invalid {
         /// The field.
         field: &'static str,

@@ -146,7 +146,7 @@ impl fmt::Display for ObjectName {
 
 /// Why a text is no [`ObjectName`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an object is called BASE-EPOCH-ID.KIND")]
+#[error("invalid object name, expected BASE-EPOCH-ID.KIND")]
 pub struct ParseObjectNameError;
 
 impl FromStr for ObjectName {

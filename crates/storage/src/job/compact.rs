@@ -31,7 +31,7 @@ use crate::swaps::Swaps;
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     /// The log is to be cut, closed or removed.
-    #[error("the log is not to be compacted any more")]
+    #[error("compaction was aborted")]
     Interrupted,
     /// A batch is damaged, or cannot be read. Its segment stays as it is.
     #[error(transparent)]
@@ -46,7 +46,7 @@ pub enum CompactError {
     },
     /// A new segment was taking the place of others, and has taken that of some. Final: the log is out of service
     /// until it is opened again, which finishes it.
-    #[error("cannot put {path} in the place of others: {source}")]
+    #[error("cannot swap in the compacted segment {path}: {source}")]
     Swap {
         /// The new segment.
         path: PathBuf,
@@ -235,7 +235,11 @@ impl CompactJob {
         let is_within = |offset: Offset| new.base < offset && offset < new.end;
         if let Err(error) = remove_snapshots(&**disk, dir, is_within) {
             let path = dir.display();
-            tracing::warn!(%path, %error, "old producer snapshots stay until the next start");
+            tracing::warn!(
+                %path,
+                %error,
+                "cannot delete old producer snapshots; will retry at the next start"
+            );
         }
     }
 

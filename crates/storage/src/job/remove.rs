@@ -60,7 +60,12 @@ impl RemoveJob {
                 }
                 if let Err(error) = disk.remove_dir_all(aside) {
                     let path = aside.display();
-                    tracing::warn!(%path, %error, "a deleted folder stays until the next start");
+                    tracing::warn!(
+                        %path,
+                        %error,
+                        "cannot remove the directory of a deleted partition; will retry at the \
+                         next start"
+                    );
                     return Ok(removed);
                 }
             }

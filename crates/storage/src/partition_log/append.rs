@@ -429,7 +429,7 @@ impl PartitionLog {
             }
         }
         if let Err(error) = cut {
-            self.fail(&format!("cannot cut {} after a failed write: {error}", path.display()));
+            self.fail(&format!("cannot truncate {} after a failed write: {error}", path.display()));
         }
         if is_full(error) && self.failure.is_none() {
             return AppendError::DiskFull { path };

@@ -318,7 +318,7 @@ impl PartitionLog {
     /// Takes the log out of service: appends fail from now on.
     pub fn fail(&mut self, why: &str) {
         if self.failure.is_none() {
-            tracing::error!(partition = %self.partition, why, "log is out of service");
+            tracing::error!(partition = %self.partition, why, "log is offline");
             self.failure = Some(why.to_owned());
         }
     }

@@ -70,7 +70,7 @@ impl PartitionLog {
         let begun = self.begin_segment(self.state.end(), &queue, now);
         self.queue = queue;
         if let Err(error) = &begun {
-            tracing::warn!(partition = %self.partition, %error, "cannot begin a segment");
+            tracing::warn!(partition = %self.partition, %error, "cannot roll a new segment");
         }
         begun.is_ok()
     }

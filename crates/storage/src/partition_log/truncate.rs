@@ -90,7 +90,7 @@ impl PartitionLog {
     }
 
     pub(super) fn failed_cut(&mut self, error: &io::Error) -> AppendError {
-        self.fail(&format!("cannot cut {}: {error}", self.dir.display()));
+        self.fail(&format!("cannot truncate {}: {error}", self.dir.display()));
         AppendError::Failed(error.to_string())
     }
 

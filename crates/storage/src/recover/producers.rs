@@ -52,7 +52,11 @@ pub(crate) fn load_producers(
                 break;
             }
             Err(problem) => {
-                tracing::warn!(path = %path.display(), %problem, "producer snapshot is passed over");
+                tracing::warn!(
+                    path = %path.display(),
+                    %problem,
+                    "ignoring an invalid producer snapshot"
+                );
             }
         }
     }

@@ -158,9 +158,14 @@ pub(crate) fn check_entry(
         Ok(seen) if seen.header.last_offset() == expected => Ok(()),
         Ok(seen) => {
             let (position, last) = (entry.position, seen.header.last_offset());
-            Err(format!("entry says offset {expected} is at {position}, where {last} is"))
+            Err(format!(
+                "index maps offset {expected} to position {position}, but found offset {last}"
+            ))
         }
-        Err(_) => Err(format!("entry says offset {expected} is at {}", entry.position)),
+        Err(_) => Err(format!(
+            "index maps offset {expected} to position {}, which has no valid batch",
+            entry.position
+        )),
     })
 }
 

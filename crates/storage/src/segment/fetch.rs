@@ -222,7 +222,7 @@ impl Source<'_> {
         match self.load(at, needed, left.min(BUFFER_BYTES)) {
             Err(ReadError::WouldBlock) if has_some => None,
             Ok(piece) if piece.bytes.len() < needed => {
-                Some(Err(self.corrupt(at, "a batch is cut off")))
+                Some(Err(self.corrupt(at, "truncated batch")))
             }
             loaded => Some(loaded),
         }
@@ -304,7 +304,10 @@ impl Source<'_> {
         if header.next_offset() <= next {
             return Ok(());
         }
-        let problem = format!("offset {}, and {next} in the batch behind it", header.base_offset);
+        let problem = format!(
+            "batch at offset {} overlaps the next batch at offset {next}",
+            header.base_offset
+        );
         Err(self.corrupt(at, problem))
     }
 

@@ -168,7 +168,7 @@ impl<'a> Scan<'a> {
         }
         if header.next_offset() > end {
             let last = header.last_offset();
-            return Err(format!("batch has offset {last}, where all are below {end}"));
+            return Err(format!("batch has offset {last}, expected less than {end}"));
         }
         Ok(())
     }

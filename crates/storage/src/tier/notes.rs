@@ -46,15 +46,17 @@ impl Notes {
 
     /// Reads notes; `Err` says what is wrong with them.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let cut = || "the notes are cut off".to_owned();
+        let cut = || "the remote segment index is truncated".to_owned();
         let (version, rest) = bytes.split_first_chunk().ok_or_else(cut)?;
         let version = i16::from_be_bytes(*version);
         if version != VERSION {
-            return Err(format!("the notes have version {version}, only {VERSION} is known"));
+            return Err(format!(
+                "unsupported remote segment index version {version}, expected {VERSION}"
+            ));
         }
         let (crc, rest) = rest.split_first_chunk().ok_or_else(cut)?;
         if crc32c(rest) != u32::from_be_bytes(*crc) {
-            return Err("the notes do not match their checksum".to_owned());
+            return Err("the remote segment index does not match its checksum".to_owned());
         }
         let (is_dense, mut left) = rest.split_first().ok_or_else(cut)?;
         let mut take = || {
@@ -128,6 +130,6 @@ mod tests {
         let mut forged = vec![0, 1, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff];
         let crc = crc32c(&forged[HEAD_LEN..]);
         forged[2..HEAD_LEN].copy_from_slice(&crc.to_be_bytes());
-        assert_eq!(Notes::decode(&forged), Err("the notes are cut off".to_owned()));
+        assert_eq!(Notes::decode(&forged), Err("the remote segment index is truncated".to_owned()));
     }
 }

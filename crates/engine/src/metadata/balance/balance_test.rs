@@ -210,16 +210,16 @@ fn nothing_begins_while_something_else_is_under_way() {
     let mut cluster = uneven();
     let lease = Lease { broker: BrokerId(3), holder: "me".into(), ttl_ms: 1000 };
     cluster.run(|c| c.acquire_lease(lease, false, &[])).unwrap();
-    assert_eq!(held_by(&mut cluster), "me holds the disruption lease, for broker 3");
+    assert_eq!(held_by(&mut cluster), "me holds the disruption lease for broker 3");
     let mut cluster = uneven();
     cluster.run(|c| c.drain_broker(BrokerId(1), Some(Drain::All))).unwrap();
     assert_eq!(held_by(&mut cluster), "broker 1 is being drained");
     let mut cluster = uneven();
     cluster.run(|c| c.carry_on_balance(&Sizes::new(), 2));
-    assert_eq!(held_by(&mut cluster), "replicas are being moved: 1 partitions, as t-0");
+    assert_eq!(held_by(&mut cluster), "1 partition(s) are being reassigned, including t-0");
     let mut cluster = uneven();
     cluster.run(|c| c.fence_broker(BrokerId(2), 2, true)).unwrap();
-    assert_eq!(held_by(&mut cluster), "replicas are not in sync: 4 partitions, as t-0");
+    assert_eq!(held_by(&mut cluster), "4 partition(s) are under-replicated, including t-0");
 }
 
 #[test]

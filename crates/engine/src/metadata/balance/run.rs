@@ -23,7 +23,7 @@ const LEADERS_MAX: usize = 1000;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Hold {
     /// Somebody may take a broker out of service.
-    #[error("{holder} holds the disruption lease, for broker {broker}")]
+    #[error("{holder} holds the disruption lease for broker {broker}")]
     Lease {
         /// Who.
         holder: String,
@@ -34,7 +34,7 @@ pub enum Hold {
     #[error("broker {0} is being drained")]
     Drain(BrokerId),
     /// Replicas are being moved.
-    #[error("replicas are being moved: {count} partitions, as {first}")]
+    #[error("{count} partition(s) are being reassigned, including {first}")]
     Moving {
         /// How many partitions.
         count: usize,
@@ -42,7 +42,7 @@ pub enum Hold {
         first: TopicPartition,
     },
     /// Replicas are not in sync.
-    #[error("replicas are not in sync: {count} partitions, as {first}")]
+    #[error("{count} partition(s) are under-replicated, including {first}")]
     UnderReplicated {
         /// How many partitions.
         count: usize,

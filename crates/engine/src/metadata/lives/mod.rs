@@ -69,7 +69,7 @@ mod tests {
             cluster.run(|c| c.update_features(&[update], false)).map_err(|error| error.to_string())
         };
         let refused = lower(UpdateType::SafeDowngrade).unwrap_err();
-        assert!(refused.contains("the bucket is this cluster's; hint: "), "{refused}");
+        assert!(refused.contains("this cluster owns the bucket; hint: "), "{refused}");
         lower(UpdateType::UnsafeDowngrade).unwrap();
         cluster.run(|c| c.begin_life(other));
         assert_eq!(cluster.image.life(), None);

@@ -47,13 +47,16 @@ pub enum RestoreError {
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
     /// It would take the place of something.
-    #[error("the cluster has topics, or had some; hint: restore into a new one")]
+    #[error("the cluster has or previously had topics; hint: restore into a new cluster")]
     NotNew,
     /// Nobody could hold anything.
-    #[error("no broker takes replicas yet")]
+    #[error("no broker is available for new replicas yet")]
     NoBrokers,
     /// A newer build may have written it.
-    #[error("topic {topic}: {error}; hint: run the klamm that has set this, or a newer one")]
+    #[error(
+        "topic {topic}: {error}; hint: use the version of klamm that wrote this setting, or a \
+         newer one"
+    )]
     Settings {
         /// The topic.
         topic: Arc<str>,

@@ -41,22 +41,22 @@ impl AlterPartition {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterPartitionError {
     /// UNKNOWN_TOPIC_ID.
-    #[error("there is no topic with this id")]
+    #[error("unknown topic id")]
     UnknownTopicId,
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such partition")]
+    #[error("the partition does not exist")]
     UnknownPartition,
     /// NOT_CONTROLLER: the asker knows what this controller does not.
-    #[error("this controller does not know these epochs yet")]
+    #[error("the request has a newer leader or partition epoch than this controller")]
     NotController,
     /// FENCED_LEADER_EPOCH.
-    #[error("the leader epoch is {current} by now")]
+    #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch {
         /// The current one.
         current: LeaderEpoch,
     },
     /// INVALID_UPDATE_VERSION.
-    #[error("the partition epoch is {current} by now")]
+    #[error("stale partition epoch: the current epoch is {current}")]
     InvalidUpdateVersion {
         /// The current one.
         current: i32,
@@ -65,7 +65,7 @@ pub enum AlterPartitionError {
     #[error("{0}")]
     Request(&'static str),
     /// INELIGIBLE_REPLICA.
-    #[error("broker {id} may not be in sync now: it is {why}")]
+    #[error("broker {id} is not eligible for the ISR: it is {why}")]
     IneligibleReplica {
         /// The replica.
         id: BrokerId,
@@ -73,7 +73,7 @@ pub enum AlterPartitionError {
         why: &'static str,
     },
     /// NEW_LEADER_ELECTED: the change was made, and somebody else leads: the asker's replica is moved away.
-    #[error("somebody else leads from now on")]
+    #[error("a new leader was elected")]
     NewLeaderElected,
 }
 
@@ -108,7 +108,7 @@ impl Controller<'_> {
             let (topic_id, index) = (one.topic_id, one.index);
             let gives_up = one.isr.is_empty();
             let result = if records.contains_key(&(topic_id, index)) {
-                Err(AlterPartitionError::Request("the request names this partition twice"))
+                Err(AlterPartitionError::Request("duplicate partition in the request"))
             } else if gives_up {
                 self.give_up(leader, &one)
             } else {
@@ -139,10 +139,12 @@ impl Controller<'_> {
         let is_replica = |id: &BrokerId| partition.replicas.contains(id);
         let is_twice = |(at, id): (usize, &BrokerId)| ids[..at].contains(id);
         if !ids.iter().all(is_replica) || ids.iter().enumerate().any(is_twice) {
-            return Err(AlterPartitionError::Request("in sync are replicas, each named once"));
+            return Err(AlterPartitionError::Request(
+                "the ISR must contain only assigned replicas, without duplicates",
+            ));
         }
         if !ids.contains(&leader) {
-            return Err(AlterPartitionError::Request("a leader is in sync with itself"));
+            return Err(AlterPartitionError::Request("the ISR must contain the leader"));
         }
         for (id, epoch) in asked.isr {
             self.may_be_in_sync(id, epoch, id == leader, partition.isr.contains(&id))
@@ -165,7 +167,9 @@ impl Controller<'_> {
     ) -> Result<Partition, AlterPartitionError> {
         let (topic, partition) = self.found(asked)?;
         if !partition.replicas.contains(&id) {
-            return Err(AlterPartitionError::Request("only a replica gives up its standing"));
+            return Err(AlterPartitionError::Request(
+                "the broker is not a replica of the partition",
+            ));
         }
         if asked.leader_epoch > partition.leader_epoch {
             return Err(AlterPartitionError::NotController);
@@ -179,7 +183,7 @@ impl Controller<'_> {
             let next = change.loses(id, has_nothing).decide();
             return Ok(next.unwrap_or_else(|| renewed(partition)));
         }
-        let nobody = AlterPartitionError::Request("nobody else can lead");
+        let nobody = AlterPartitionError::Request("no other replica is eligible to become leader");
         change.hands_over(id).decide().ok_or(nobody)
     }
 
@@ -206,7 +210,7 @@ impl Controller<'_> {
             return Err(AlterPartitionError::FencedLeaderEpoch { current: leader_epoch });
         }
         if partition.leader != Some(leader) {
-            return Err(AlterPartitionError::Request("only the leader says who is in sync"));
+            return Err(AlterPartitionError::Request("only the leader can change the ISR"));
         }
         if asked.partition_epoch < partition_epoch {
             return Err(AlterPartitionError::InvalidUpdateVersion { current: partition_epoch });
@@ -227,7 +231,7 @@ impl Controller<'_> {
             // It does not join any more; who is in sync leaves when it has heard who leads.
             Some(broker) if broker.in_controlled_shutdown && !is_in_sync => Err("shutting down"),
             Some(broker) if broker.epoch != epoch && !(leads && epoch == -1) => {
-                Err("another process than the leader knows")
+                Err("registered with a different broker epoch")
             }
             Some(_) => Ok(()),
         }

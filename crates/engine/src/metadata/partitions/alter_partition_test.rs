@@ -61,11 +61,17 @@ fn what_the_leader_does_not_know_refuses_it() {
             it.isr = isr.iter().map(|(id, epoch)| (BrokerId(*id), *epoch)).collect();
         }
     };
-    check(&request(&[(1, 1), (4, 4)]), E::Request("in sync are replicas, each named once"));
-    check(&request(&[(1, 1), (1, 1)]), E::Request("in sync are replicas, each named once"));
-    check(&request(&[(2, 2)]), E::Request("a leader is in sync with itself"));
+    check(
+        &request(&[(1, 1), (4, 4)]),
+        E::Request("the ISR must contain only assigned replicas, without duplicates"),
+    );
+    check(
+        &request(&[(1, 1), (1, 1)]),
+        E::Request("the ISR must contain only assigned replicas, without duplicates"),
+    );
+    check(&request(&[(2, 2)]), E::Request("the ISR must contain the leader"));
     let ineligible = |id, why| E::IneligibleReplica { id: BrokerId(id), why };
-    let other = "another process than the leader knows";
+    let other = "registered with a different broker epoch";
     check(&request(&[(1, 1), (2, -1)]), ineligible(2, other));
     check(&request(&[(1, 1), (2, 1)]), ineligible(2, other));
     check(&request(&[(1, 2), (2, 2)]), ineligible(1, other));
@@ -76,7 +82,7 @@ fn only_the_leader_proposes_and_only_under_its_registration() {
     let mut cluster = cluster();
     let good = asked(&cluster, &[(1, 1)]);
     let by_another = cluster.run(|c| c.alter_partitions(BrokerId(2), 2, vec![good.clone()]));
-    let refused = E::Request("only the leader says who is in sync");
+    let refused = E::Request("only the leader can change the ISR");
     assert_eq!(by_another.unwrap().remove(0).1, Err(refused));
     assert!(cluster.run(|c| c.alter_partitions(BrokerId(1), 9, vec![good.clone()])).is_err());
     let twice = cluster.run(|c| c.alter_partitions(BrokerId(1), 1, vec![good.clone(), good]));
@@ -94,7 +100,7 @@ fn a_replica_that_started_anew_is_not_let_in_by_an_old_request() {
     let fenced = E::IneligibleReplica { id, why: "fenced" };
     assert_eq!(run(&mut cluster, delayed.clone()), Err(fenced));
     cluster.beat(3);
-    let other = E::IneligibleReplica { id, why: "another process than the leader knows" };
+    let other = E::IneligibleReplica { id, why: "registered with a different broker epoch" };
     assert_eq!(run(&mut cluster, delayed), Err(other));
     cluster.stop(3);
     let stopping = asked(&cluster, &[(1, 1), (2, 2), (3, 4)]);
@@ -155,7 +161,7 @@ fn a_replica_whose_log_is_damaged_gives_up_its_standing_if_others_have_some() {
     cluster.place("1/1,2,3/1,2,3");
     let damaged = asked(&cluster, &[]);
     let reply = cluster.run(|c| c.alter_partitions(BrokerId(4), 4, vec![damaged]));
-    let refused = E::Request("only a replica gives up its standing");
+    let refused = E::Request("the broker is not a replica of the partition");
     assert_eq!(reply.unwrap().remove(0).1, Err(refused));
 }
 
@@ -198,7 +204,10 @@ fn a_leader_whose_log_is_damaged_gives_up_the_rest_once_it_knows_who_leads() {
     for alone in ["1/1,2,3/1", "1/1,2,3/1/2"] {
         cluster.place(alone);
         let leads = asked(&cluster, &[]);
-        assert_eq!(run(&mut cluster, leads), Err(E::Request("nobody else can lead")));
+        assert_eq!(
+            run(&mut cluster, leads),
+            Err(E::Request("no other replica is eligible to become leader"))
+        );
         assert_eq!(cluster.shape(), alone);
     }
 }

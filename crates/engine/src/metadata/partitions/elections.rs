@@ -20,19 +20,19 @@ pub enum Election {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ElectLeaderError {
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such partition")]
+    #[error("the partition does not exist")]
     UnknownPartition,
     /// ELECTION_NOT_NEEDED.
-    #[error("it is led already")]
+    #[error("leader election is not needed")]
     NotNeeded,
     /// PREFERRED_LEADER_NOT_AVAILABLE.
-    #[error("the preferred leader {id} is not in sync, not there, or drained")]
+    #[error("the preferred leader {id} is out of sync, offline or drained")]
     PreferredNotAvailable {
         /// The preferred leader.
         id: BrokerId,
     },
     /// ELIGIBLE_LEADERS_NOT_AVAILABLE.
-    #[error("none of its replicas is there")]
+    #[error("no replica of the partition is available")]
     NoneAvailable,
 }
 

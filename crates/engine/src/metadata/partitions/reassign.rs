@@ -34,19 +34,19 @@ pub struct Reassignment {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignError {
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such partition")]
+    #[error("the partition does not exist")]
     UnknownPartition,
     /// INVALID_REQUEST.
-    #[error("the request names this partition twice")]
+    #[error("duplicate partition in the request")]
     Duplicate,
     /// NO_REASSIGNMENT_IN_PROGRESS.
-    #[error("its replicas are not being moved")]
+    #[error("no reassignment is in progress for the partition")]
     NotInProgress,
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error("{0}")]
     Assignment(String),
     /// INVALID_REPLICATION_FACTOR (KIP-860).
-    #[error("it has {current} replicas, and {found} were asked for without leave to change that")]
+    #[error("the request does not allow changing the replication factor from {current} to {found}")]
     ReplicationFactor {
         /// How many it has.
         current: usize,

@@ -34,22 +34,22 @@ pub enum CommitTierError {
     #[error(transparent)]
     UnknownBroker(#[from] UnknownBroker),
     /// UNKNOWN_TOPIC_ID.
-    #[error("there is no topic with this id")]
+    #[error("unknown topic id")]
     UnknownTopicId,
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such partition")]
+    #[error("the partition does not exist")]
     UnknownPartition,
     /// NOT_CONTROLLER: the asker knows what this controller does not.
-    #[error("this controller does not know this epoch or generation yet")]
+    #[error("the request has a newer leader epoch or manifest generation than this controller")]
     NotController,
     /// FENCED_LEADER_EPOCH.
-    #[error("the leader epoch is {current} by now")]
+    #[error("stale leader epoch: the current epoch is {current}")]
     FencedLeaderEpoch {
         /// The current one.
         current: LeaderEpoch,
     },
     /// INVALID_UPDATE_VERSION.
-    #[error("the pointer has generation {current} by now")]
+    #[error("stale manifest generation: the current generation is {current}")]
     InvalidUpdateVersion {
         /// The current one.
         current: i32,
@@ -110,7 +110,7 @@ impl Controller<'_> {
             return Err(CommitTierError::FencedLeaderEpoch { current });
         }
         if partition.leader != Some(leader) {
-            return Err(CommitTierError::Request("only the leader says what is in the bucket"));
+            return Err(CommitTierError::Request("only the leader can commit a manifest"));
         }
         let known = topic.tiers.get(&asked.index);
         if known == Some(tier) {
@@ -125,13 +125,17 @@ impl Controller<'_> {
             return Err(CommitTierError::InvalidUpdateVersion { current });
         }
         if known.is_some_and(|known| known.manifest == tier.manifest) {
-            return Err(CommitTierError::Request("a manifest is committed once"));
+            return Err(CommitTierError::Request("the manifest is already committed"));
         }
         if tier.start < start || tier.end < end || tier.start > tier.end {
-            return Err(CommitTierError::Request("what was in the bucket once stays behind"));
+            return Err(CommitTierError::Request(
+                "remote start and end offsets must not decrease, and start must not exceed end",
+            ));
         }
         if tier.cleaned < known.map_or(0, |known| known.cleaned) || tier.cleaned > tier.end {
-            return Err(CommitTierError::Request("what is clean stays so, and is in the bucket"));
+            return Err(CommitTierError::Request(
+                "the compacted offset must not decrease or exceed the remote end offset",
+            ));
         }
         Ok(true)
     }

@@ -65,13 +65,15 @@ fn who_knows_something_else_changes_nothing() {
     check(&|it| it.tier.generation = 4, E::NotController);
     check(&|it| it.tier.generation = 2, E::InvalidUpdateVersion { current: 2 });
     let known = before.unwrap().manifest;
-    check(&|it| it.tier.manifest = known, E::Request("a manifest is committed once"));
-    let back = || E::Request("what was in the bucket once stays behind");
+    check(&|it| it.tier.manifest = known, E::Request("the manifest is already committed"));
+    let back = || {
+        E::Request("remote start and end offsets must not decrease, and start must not exceed end")
+    };
     check(&|it| it.tier.start = 4, back());
     check(&|it| it.tier.end = 19, back());
     check(&|it| it.tier.start = 31, back());
     let by_another = cluster.run(|c| c.commit_tier(BrokerId(2), 2, good));
-    assert_eq!(by_another, Err(E::Request("only the leader says what is in the bucket")));
+    assert_eq!(by_another, Err(E::Request("only the leader can commit a manifest")));
     cluster.run(|c| c.register_broker(registration(1, 2))).unwrap();
     assert!(matches!(run(&mut cluster, good), Err(E::UnknownBroker(_))));
     assert_eq!(tier(&cluster), before);
@@ -87,7 +89,8 @@ fn what_was_cleaned_stays_so_whoever_leads() {
     };
     let asked = clean(&cluster, 1, 20);
     run(&mut cluster, asked).unwrap();
-    let refused = Err(E::Request("what is clean stays so, and is in the bucket"));
+    let refused =
+        Err(E::Request("the compacted offset must not decrease or exceed the remote end offset"));
     for cleaned in [10, 31] {
         let asked = clean(&cluster, 2, cleaned);
         assert_eq!(run(&mut cluster, asked), refused, "{cleaned}");
@@ -132,7 +135,7 @@ fn nobody_lowers_the_level_below_what_is_in_the_bucket() {
     for update in [UpdateType::SafeDowngrade, UpdateType::UnsafeDowngrade] {
         let refused = level(&mut cluster, 2, update).unwrap_err();
         assert!(
-            refused.contains("old segments of t are nowhere but in the bucket; hint: "),
+            refused.contains("topic t has segments that exist only in remote storage; hint: "),
             "{refused}"
         );
     }

@@ -57,7 +57,7 @@ pub struct CreatedTopic {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreateTopicError {
     /// INVALID_REQUEST.
-    #[error("the request names this topic more than once")]
+    #[error("duplicate topic in the request")]
     Duplicate,
     /// INVALID_REQUEST.
     #[error("{0}")]
@@ -66,21 +66,21 @@ pub enum CreateTopicError {
     #[error(transparent)]
     Name(#[from] TopicNameError),
     /// TOPIC_ALREADY_EXISTS.
-    #[error("there is such a topic already: {name}")]
+    #[error("topic {name} already exists")]
     Exists {
         /// The name.
         name: String,
     },
     /// INVALID_PARTITIONS.
-    #[error("a topic has at least 1 partition, or -1 for the default: {found}")]
+    #[error("the number of partitions must be at least 1, or -1 for the default; found {found}")]
     Partitions {
         /// The number asked for.
         found: i32,
     },
     /// INVALID_REPLICATION_FACTOR.
     #[error(
-        "{found} replicas need as many brokers that take new ones, and there are {brokers}; hint: at least 1, or -1 \
-         for the default"
+        "invalid replication factor {found}: {brokers} broker(s) can accept new replicas; hint: \
+         use a value from 1 to the number of brokers, or -1 for the default"
     )]
     ReplicationFactor {
         /// The number asked for.
@@ -95,7 +95,7 @@ pub enum CreateTopicError {
     #[error(transparent)]
     TooManyPartitions(#[from] TooManyPartitions),
     /// INVALID_CONFIG.
-    #[error("a topic's setting needs a value: {key}")]
+    #[error("null value for topic setting {key}")]
     NullConfig {
         /// The key.
         key: String,
@@ -150,11 +150,11 @@ impl Controller<'_> {
     ) -> Result<(Vec<Record>, CreatedTopic), CreateTopicError> {
         if self.awaits_restore() {
             let why =
-                "the topics of this cluster are about to come from its bucket; try again soon";
+                "the cluster is waiting to restore its topics from the bucket; try again soon";
             return Err(CreateTopicError::Request(why));
         }
         if self.image.is_copy() && !is_internal(&topic.name) {
-            let why = "a read-only copy has the topics of another cluster, and none of its own";
+            let why = "cannot create topics in a cluster that is a read-only copy";
             return Err(CreateTopicError::Request(why));
         }
         self.check_new_name(&topic.name, batch)?;
@@ -254,7 +254,7 @@ impl Controller<'_> {
             return Err(CreateTopicError::TooManyPartitions(TooManyPartitions {
                 found: partitions,
                 limit: PARTITIONS_MAX_PER_REQUEST,
-                hint: "spread them over several requests",
+                hint: "split them across several requests",
             }));
         }
         Ok(place(&candidates, partitions, replicas, rotation(id)))
@@ -263,7 +263,8 @@ impl Controller<'_> {
     fn assigned_replicas(&self, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
         if topic.replication_factor != -1 || topic.partitions != -1 {
             return Err(CreateTopicError::Request(
-                "with an assignment, the numbers of partitions and of replicas are -1",
+                "the number of partitions and the replication factor must be -1 when a replica \
+                 assignment is given",
             ));
         }
         let assignments: BTreeMap<i32, &[i32]> =
@@ -272,7 +273,8 @@ impl Controller<'_> {
             && assignments.keys().copied().eq((0..).take(assignments.len()));
         if !is_complete {
             return Err(CreateTopicError::Assignment(
-                "an assignment names every partition once, from 0".to_owned(),
+                "the replica assignment must list every partition exactly once, starting at 0"
+                    .to_owned(),
             ));
         }
         let replicas = topic.assignments[0].brokers.len();

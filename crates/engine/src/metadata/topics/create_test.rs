@@ -98,20 +98,20 @@ fn each_mistake_is_answered_for_its_topic_alone() {
         topics,
         &expect![[r#"
         good: 1 × 2
-        twice: the request names this topic more than once
-        exists: there is such a topic already: exists
+        twice: duplicate topic in the request
+        exists: topic exists already exists
         a_b: the name a_b collides with the topic a.b: '.' and '_' count as the same
         c.d: 1 × 1
         c_d: the name c_d collides with the topic c.d: '.' and '_' count as the same
-        : a topic needs a name
-        a/b: a topic's name holds ASCII letters, digits, '.', '_' and '-' only: "a/b"
+        : topic name must not be empty
+        a/b: topic name may contain only ASCII letters, digits, '.', '_' and '-': "a/b"
         __cluster_metadata: the name __cluster_metadata is reserved
-        zero: a topic has at least 1 partition, or -1 for the default: 0
-        negative: a topic has at least 1 partition, or -1 for the default: -2
-        no-replicas: 0 replicas need as many brokers that take new ones, and there are 2; hint: at least 1, or -1 for the default
-        three-replicas: 3 replicas need as many brokers that take new ones, and there are 2; hint: at least 1, or -1 for the default
-        huge: 2147483647 partitions exceed the limit of 10000; hint: spread them over several requests
-        null: a topic's setting needs a value: retention.ms
+        zero: the number of partitions must be at least 1, or -1 for the default; found 0
+        negative: the number of partitions must be at least 1, or -1 for the default; found -2
+        no-replicas: invalid replication factor 0: 2 broker(s) can accept new replicas; hint: use a value from 1 to the number of brokers, or -1 for the default
+        three-replicas: invalid replication factor 3: 2 broker(s) can accept new replicas; hint: use a value from 1 to the number of brokers, or -1 for the default
+        huge: 2147483647 partitions exceed the limit of 10000; hint: split them across several requests
+        null: null value for topic setting retention.ms
         unknown: unknown topic setting: num.partitions
         bad: invalid value for retention.ms: "-2", expected a whole number of 64 bits, at least -1
         list: 1 × 1"#]],
@@ -143,13 +143,13 @@ fn assignments_are_followed_or_refused() {
         good: 2 × 2
         half-fenced: 1 × 2
         fenced: none of these brokers is live: [9]
-        gap: an assignment names every partition once, from 0
-        again: an assignment names every partition once, from 0
-        uneven: every partition has the same number of replicas, at least 1
-        empty: every partition has the same number of replicas, at least 1
-        same: a broker holds one replica of a partition: [1, 1]
-        stranger: there is no such broker: 7
-        both: with an assignment, the numbers of partitions and of replicas are -1"#]],
+        gap: the replica assignment must list every partition exactly once, starting at 0
+        again: the replica assignment must list every partition exactly once, starting at 0
+        uneven: every partition must have the same number of replicas, at least 1
+        empty: every partition must have the same number of replicas, at least 1
+        same: duplicate broker in the replica assignment: [1, 1]
+        stranger: broker 7 is not registered
+        both: the number of partitions and the replication factor must be -1 when a replica assignment is given"#]],
     );
     assert_eq!(shape(&cluster, "good"), "2:2,3 3:3,1");
     assert_eq!(shape(&cluster, "half-fenced"), "1:9,1");
@@ -174,7 +174,7 @@ fn partitions_are_limited_per_request_and_per_cluster() {
         topics,
         &expect![[r#"
         a: 9000 × 1
-        b: 10001 partitions exceed the limit of 10000; hint: spread them over several requests
+        b: 10001 partitions exceed the limit of 10000; hint: split them across several requests
         c: 1000 × 1"#]],
     );
 }
@@ -261,38 +261,44 @@ fn a_topic_grows_and_never_shrinks() {
         vec![asked("t", 3, None), asked("no", 3, None)],
         expect![[r#"
         t: ok
-        no: there is no such topic: no"#]],
+        no: topic no does not exist"#]],
     );
     check(vec![asked("t", 4, Some(&[&[2]]))], expect!["t: ok"]);
     check(
         vec![asked("t", 4, None)],
-        expect!["t: the topic has 4 partitions, and 4 is not more; partitions are never removed"],
+        expect![
+            "t: the topic has 4 partitions and 4 were requested; the partition count can only be increased"
+        ],
     );
     check(
         vec![asked("t", 1, None)],
-        expect!["t: the topic has 4 partitions, and 1 is not more; partitions are never removed"],
+        expect![
+            "t: the topic has 4 partitions and 1 were requested; the partition count can only be increased"
+        ],
     );
     check(
         vec![asked("t", -1, None)],
-        expect!["t: the topic has 4 partitions, and -1 is not more; partitions are never removed"],
+        expect![
+            "t: the topic has 4 partitions and -1 were requested; the partition count can only be increased"
+        ],
     );
     check(
         vec![asked("t", 9, None), asked("t", 9, None)],
-        expect!["t: the request names this topic more than once"],
+        expect!["t: duplicate topic in the request"],
     );
     check(
         vec![asked("t", 5, Some(&[&[1], &[1]]))],
-        expect!["t: 1 partitions are new, and the assignment names 2"],
+        expect!["t: the request adds 1 partitions, but the assignment lists 2"],
     );
     check(
         vec![asked("t", 5, Some(&[&[1, 2]]))],
-        expect!["t: every partition has the same number of replicas, at least 1"],
+        expect!["t: every partition must have the same number of replicas, at least 1"],
     );
-    check(vec![asked("t", 5, Some(&[&[8]]))], expect!["t: there is no such broker: 8"]);
+    check(vec![asked("t", 5, Some(&[&[8]]))], expect!["t: broker 8 is not registered"]);
     check(
         vec![asked("t", 20_000, None)],
         expect![
-            "t: 19996 partitions exceed the limit of 10000; hint: spread them over several requests"
+            "t: 19996 partitions exceed the limit of 10000; hint: split them across several requests"
         ],
     );
     assert_eq!(cluster.image.topic("t").unwrap().partitions[..2], before);
@@ -309,7 +315,7 @@ fn a_topic_grows_and_never_shrinks() {
         cluster.run(|controller| controller.create_partitions(vec![asked("wide", 3, None)], false));
     assert_eq!(
         reply[0].1.as_ref().unwrap_err().to_string(),
-        "2 replicas need as many brokers that take new ones, and there are 1"
+        "cannot reach replication factor 2: 1 broker(s) can accept new replicas"
     );
 }
 
@@ -335,7 +341,7 @@ fn a_topic_gets_all_its_replicas_while_a_broker_is_away() {
         cluster.run(|c| c.fence_broker(BrokerId(id), i64::from(id), true)).unwrap();
     }
     let refused = create(&mut cluster, vec![new_topic("nobody-leads", 1, 3)]);
-    assert!(refused[0].contains("there are 0"), "{refused:?}");
+    assert!(refused[0].contains("0 broker(s) can accept"), "{refused:?}");
 }
 
 #[test]
@@ -369,10 +375,10 @@ fn deleting_takes_partitions_and_settings_along() {
     assert_eq!(
         delete(vec![name("no"), TopicRef::Id(wire::Uuid([7; 16])), name("b"), TopicRef::Id(b)]),
         [
-            "no true: there is no topic of this name",
-            "? false: there is no topic of this id",
-            "b false: the request names this topic more than once",
-            "b false: the request names this topic more than once",
+            "no true: the topic does not exist",
+            "? false: unknown topic id",
+            "b false: duplicate topic in the request",
+            "b false: duplicate topic in the request",
         ]
     );
     assert_eq!(delete(vec![TopicRef::Id(id), name("c")]), ["a false: ok", "c false: ok"]);

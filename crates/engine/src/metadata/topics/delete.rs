@@ -23,16 +23,16 @@ pub struct DeletedTopic {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteTopicError {
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no topic of this name")]
+    #[error("the topic does not exist")]
     UnknownName,
     /// UNKNOWN_TOPIC_ID.
-    #[error("there is no topic of this id")]
+    #[error("unknown topic id")]
     UnknownId,
     /// INVALID_REQUEST.
-    #[error("the request names this topic more than once")]
+    #[error("duplicate topic in the request")]
     Duplicate,
     /// TOPIC_DELETION_DISABLED.
-    #[error("deleting topics is switched off; hint: delete.topic.enable")]
+    #[error("topic deletion is disabled; hint: set delete.topic.enable=true")]
     Disabled,
 }
 
@@ -40,10 +40,10 @@ pub enum DeleteTopicError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimTopicError {
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such topic")]
+    #[error("the topic does not exist")]
     UnknownTopic,
     /// Somebody else declares it.
-    #[error("the topic is declared by {}", owner.as_deref().unwrap_or("nobody"))]
+    #[error("the topic is managed by {}", owner.as_deref().unwrap_or("nobody"))]
     Claimed {
         /// The owner that it has now.
         owner: Option<Arc<str>>,

@@ -22,20 +22,21 @@ pub struct NewPartitions {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreatePartitionsError {
     /// INVALID_REQUEST.
-    #[error("the request names this topic more than once")]
+    #[error("duplicate topic in the request")]
     Duplicate,
     /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such topic: {name}")]
+    #[error("topic {name} does not exist")]
     UnknownTopic {
         /// The name.
         name: String,
     },
     /// INVALID_PARTITIONS.
-    #[error("what it keeps is found by the number of its partitions: it cannot have more")]
+    #[error("cannot add partitions to an internal topic: its keys are mapped by partition count")]
     Internal,
     /// INVALID_PARTITIONS.
     #[error(
-        "the topic has {current} partitions, and {found} is not more; partitions are never removed"
+        "the topic has {current} partitions and {found} were requested; the partition count can \
+         only be increased"
     )]
     NotMore {
         /// How many it has.
@@ -44,7 +45,7 @@ pub enum CreatePartitionsError {
         found: i32,
     },
     /// INVALID_REPLICATION_FACTOR.
-    #[error("{found} replicas need as many brokers that take new ones, and there are {brokers}")]
+    #[error("cannot reach replication factor {found}: {brokers} broker(s) can accept new replicas")]
     ReplicationFactor {
         /// How many replicas its partitions have.
         found: usize,
@@ -107,7 +108,7 @@ impl Controller<'_> {
             Some(assignments) if assignments.len() != added => {
                 let found = assignments.len();
                 return Err(CreatePartitionsError::Assignment(format!(
-                    "{added} partitions are new, and the assignment names {found}"
+                    "the request adds {added} partitions, but the assignment lists {found}"
                 )));
             }
             Some(assignments) => {

@@ -72,7 +72,7 @@ impl Allowance {
             return Err(TooManyPartitions {
                 found: in_request,
                 limit: PARTITIONS_MAX_PER_REQUEST,
-                hint: "spread them over several requests",
+                hint: "split them across several requests",
             });
         }
         if in_cluster > self.cluster_limit {
@@ -97,19 +97,23 @@ impl Controller<'_> {
         let ids: Vec<BrokerId> = brokers.iter().copied().map(BrokerId).collect();
         let distinct: BTreeSet<BrokerId> = ids.iter().copied().collect();
         if ids.is_empty() || ids.len() != replicas {
-            return Err("every partition has the same number of replicas, at least 1".to_owned());
+            return Err(
+                "every partition must have the same number of replicas, at least 1".to_owned()
+            );
         }
         if distinct.len() != ids.len() {
-            return Err(format!("a broker holds one replica of a partition: {brokers:?}"));
+            return Err(format!("duplicate broker in the replica assignment: {brokers:?}"));
         }
         if let Some(unknown) = ids.iter().find(|id| self.image.broker(**id).is_none()) {
-            return Err(format!("there is no such broker: {unknown}"));
+            return Err(format!("broker {unknown} is not registered"));
         }
         let is_controller = |id: &&BrokerId| {
             self.image.broker(**id).is_some_and(|broker| broker.is_controller_only)
         };
         if let Some(controller) = ids.iter().find(is_controller) {
-            return Err(format!("node {controller} is a controller only: it holds no replicas"));
+            return Err(format!(
+                "node {controller} is a dedicated controller and cannot hold replicas"
+            ));
         }
         if !ids.iter().any(|id| is_active(self.image, *id)) {
             return Err(format!("none of these brokers is live: {brokers:?}"));

@@ -84,10 +84,10 @@ pub enum Obstacle {
     #[error("no other replica is in sync")]
     NobodyToLead,
     /// It holds a replica, and nobody can take it.
-    #[error("no other broker takes replicas of it: more brokers are needed, or fewer cordons")]
+    #[error("no other broker can accept the replica; add or uncordon a broker")]
     NobodyToHold,
     /// It holds a replica that nobody can be given a copy of.
-    #[error("nobody leads it")]
+    #[error("the partition has no leader")]
     NobodyLeads,
 }
 

@@ -27,10 +27,10 @@ const TTL_MS: std::ops::RangeInclusive<i64> = 1000..=86_400_000;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AcquireLeaseError {
     /// Somebody else has it.
-    #[error("{} holds the lease, for broker {}", .0.holder, .0.broker)]
+    #[error("{} holds the lease for broker {}", .0.holder, .0.broker)]
     Held(Arc<Lease>),
     /// The broker cannot be missed now.
-    #[error("broker {id} cannot be missed now: {}", check.harm)]
+    #[error("broker {id} cannot be stopped safely now: {}", check.harm)]
     Unsafe {
         /// The broker.
         id: BrokerId,
@@ -55,8 +55,8 @@ pub struct NotHeld {
 
 fn held_by(lease: Option<&Lease>) -> String {
     match lease {
-        None => "nobody holds the lease".to_owned(),
-        Some(lease) => format!("{} holds the lease, for broker {}", lease.holder, lease.broker),
+        None => "the lease is not held".to_owned(),
+        Some(lease) => format!("{} holds the lease for broker {}", lease.holder, lease.broker),
     }
 }
 
@@ -88,10 +88,12 @@ impl Controller<'_> {
     ) -> Result<(), AcquireLeaseError> {
         let id = asked.broker;
         if asked.holder.is_empty() || asked.holder.len() > HOLDER_BYTES_MAX {
-            return Err(AcquireLeaseError::Request("a holder has a name of 1 to 255 bytes"));
+            return Err(AcquireLeaseError::Request("the holder name must be 1 to 255 bytes long"));
         }
         if !TTL_MS.contains(&asked.ttl_ms) {
-            return Err(AcquireLeaseError::Request("a lease lasts 1 second to 1 day"));
+            return Err(AcquireLeaseError::Request(
+                "the lease duration must be between 1 second and 1 day",
+            ));
         }
         match self.image.lease().filter(|_| !is_over) {
             // By now the broker may be away.

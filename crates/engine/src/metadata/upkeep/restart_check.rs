@@ -61,15 +61,15 @@ impl fmt::Display for Harm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { data_loss, unavailable, under_min_isr, loses_quorum } = self;
         let lists = [
-            (unavailable, "nobody would lead"),
-            (under_min_isr, "too few replicas would be in sync of"),
-            (data_loss, "nobody else has all records of"),
+            (unavailable, "there would be no leader for"),
+            (under_min_isr, "there would be too few in-sync replicas for"),
+            (data_loss, "no other replica has all records of"),
         ];
         let said = lists.into_iter().filter_map(|(list, what)| {
             let (first, count) = (list.first()?, list.len());
             Some(match count {
                 1 => format!("{what} {first}"),
-                _ => format!("{what} {count} partitions, as {first}"),
+                _ => format!("{what} {count} partitions, including {first}"),
             })
         });
         let quorum = loses_quorum.then(|| "the quorum would have no majority".to_owned());
