@@ -91,8 +91,8 @@ fn reachable(bound: &Bound) -> Vec<Listener> {
             let address = listener.local();
             let host = if address.ip().is_unspecified() {
                 tracing::warn!(
-                    "clients are told to connect to 127.0.0.1; hint: set advertised.listeners to let \
-                     clients of other machines in"
+                    "advertising 127.0.0.1 to clients; hint: set advertised.listeners to accept \
+                     clients on other hosts"
                 );
                 "127.0.0.1".to_owned()
             } else {
@@ -117,7 +117,10 @@ pub(crate) async fn accept_on(
         let state = dealing.state();
         if let Err(why) = dealing.connections.enter(peer.ip(), &name, &state.settings.broker) {
             dealing.connections.refuse(why);
-            tracing::warn!(%peer, "connection refused: max.connections or max.connections.per.ip");
+            tracing::warn!(
+                %peer,
+                "connection refused: max.connections or max.connections.per.ip reached"
+            );
             return;
         }
         turn = (turn + 1) % dealing.shards();

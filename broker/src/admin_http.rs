@@ -44,7 +44,7 @@ pub(crate) async fn serve_fenced(listener: Box<dyn world::Listener>) {
 
 async fn answer(listener: Box<dyn world::Listener>, router: Router) {
     if let Err(error) = axum::serve(Accepting(listener), router).await {
-        tracing::error!(%error, "the HTTP listener has ended");
+        tracing::error!(%error, "the HTTP listener failed");
     }
 }
 

@@ -74,30 +74,33 @@ pub enum StartError {
     },
     /// A listener's address is no address.
     #[error(
-        "cannot listen on {0}: not an address of this machine; hint: bind an IP address or nothing, \
-         and tell clients the name with advertised.listeners"
+        "cannot listen on {0}: not an address of this machine; hint: use an IP address or an \
+         empty host in listeners, and put the host name in advertised.listeners"
     )]
     NotAnAddress(String),
     /// Each would make its own.
     #[error(
-        "controller.quorum.voters names other nodes, and klamm.cluster.id is not set; hint: give all of \
-         them the same id, 22 characters of URL-safe base64"
+        "klamm.cluster.id is required when controller.quorum.voters lists other nodes; hint: set \
+         the same id (22 characters of URL-safe base64) on all nodes"
     )]
     ClusterId,
     /// The epoch of the registration cannot be kept.
-    #[error("cannot keep the registration: {0}")]
+    #[error("cannot persist the broker epoch: {0}")]
     Proof(io::Error),
     /// A shard ended while starting.
-    #[error("a shard ended while it started")]
+    #[error("a shard thread exited during startup")]
     Shard,
 }
 
 fn listen_hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "; hint: another process listens there, perhaps another klamm; choose another port"
+            "; hint: another process, possibly another klamm, is using the port; choose another \
+             port"
         }
-        io::ErrorKind::PermissionDenied => "; hint: ports below 1024 need a privilege",
+        io::ErrorKind::PermissionDenied => {
+            "; hint: ports below 1024 require root or CAP_NET_BIND_SERVICE"
+        }
         io::ErrorKind::AddrNotAvailable => "; hint: this machine does not have that address",
         _ => "",
     }
@@ -344,7 +347,7 @@ fn failed(shared: &Arc<Shared>) -> impl Future<Output = String> + use<> {
 async fn quorum_failed(mut leaderships: watch::Receiver<Leadership>) -> String {
     loop {
         if let Some(why) = &leaderships.borrow_and_update().failure {
-            return format!("this broker takes part in the metadata quorum no more: {why}");
+            return format!("this broker stopped participating in the metadata quorum: {why}");
         }
         if leaderships.changed().await.is_err() {
             // It is being stopped.
@@ -433,7 +436,7 @@ impl Running {
                 checkpoints.extend(closed);
             }
             if let Err(error) = ended.await {
-                broken = Some(format!("a shard ended badly: {error}"));
+                broken = Some(format!("a shard thread failed: {error}"));
             }
         }
         self.shared.quorum.stop().await;
@@ -473,8 +476,8 @@ impl Running {
                 () = &mut alone => return,
                 () = clock.sleep_until(deadline) => {
                     tracing::warn!(
-                        "stopping although the controller has not agreed: it does not answer, or others still \
-                         wait for this broker"
+                        "controlled shutdown timed out; stopping anyway (the controller is not \
+                         responding, or other brokers still depend on this one)"
                     );
                     return;
                 }

@@ -41,7 +41,8 @@ pub enum DataDirError {
     },
     /// It was written by a newer version.
     #[error(
-        "{path} has format {found}, this klamm knows up to {FORMAT}; hint: run the newer version"
+        "{path} has format {found}, but this version supports up to {FORMAT}; hint: run a newer \
+         version of klamm"
     )]
     Newer {
         /// The directory.
@@ -51,7 +52,8 @@ pub enum DataDirError {
     },
     /// Nobody has ever used it.
     #[error(
-        "{path} is no data directory of a broker: it has no meta.properties; hint: its log.dirs"
+        "{path} is not a broker data directory: it has no meta.properties; hint: use the path in \
+         the broker's log.dirs"
     )]
     Nobodys {
         /// The directory.
@@ -111,7 +113,8 @@ impl DataDir {
                     if !std::mem::replace(&mut is_told, true) {
                         let (path, seconds) = (path.display(), patience.as_secs());
                         tracing::warn!(
-                            %path, seconds, "in use by another klamm: waiting for it to end"
+                            %path, seconds,
+                            "the data directory is in use by another klamm; waiting for it to exit"
                         );
                     }
                     world.clock.sleep(LOOK).await;
@@ -161,7 +164,7 @@ impl DataDir {
         let Identity { node, cluster_id, directory } = Identity::read(disk, path, &file)?;
         let node = node.parse().map(BrokerId).map_err(|_| DataDirError::Damaged {
             path: file,
-            problem: format!("node.id is no number: {node}"),
+            problem: format!("node.id is not a number: {node}"),
         })?;
         Ok((Self { path: path.to_owned(), cluster_id, directory, _lock: lock }, node))
     }

@@ -47,8 +47,8 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> Proof {
         return Proof { epoch, incarnation: lines.next().and_then(|line| line.parse().ok()) };
     }
     tracing::warn!(
-        "the machine has crashed since this broker ran: what was written last may not be on this disk. \
-         It is copied from other replicas, and is lost where all of them crashed"
+        "unclean shutdown: the host crashed, so the latest writes may be missing from this disk. \
+         They will be fetched from other replicas, but may be lost if all replicas crashed"
     );
     Proof::NONE
 }
@@ -56,7 +56,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path, was_clean: bool) -> Proof {
 /// The disk has failed: nothing is proved any more, if it can still be told so.
 pub(crate) fn forget(disk: &dyn Disk, dir: &Path) {
     if let Err(error) = disk.remove_file(&dir.join(FILE)).and_then(|()| disk.sync_dir(dir)) {
-        tracing::warn!(%error, "cannot note that the disk has failed");
+        tracing::warn!(%error, "cannot remove the broker epoch file after a disk failure");
     }
 }
 

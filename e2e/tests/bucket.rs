@@ -104,7 +104,7 @@ fn what_is_wrong_is_told_with_its_remedy() {
             "does not permit s3:PutObject on the bucket tier; hint: permit it",
         ),
         ("klamm.tier.credentials.dir", &keys("empty", ("", "")), "the file is empty; hint: "),
-        ("klamm.tier.credentials.dir", "/nowhere", "there is no such file; hint: "),
+        ("klamm.tier.credentials.dir", "/nowhere", "file not found; hint: "),
         ("klamm.tier.ca.file", &other, "nobody who is trusted vouches for it; hint: say in"),
         ("klamm.tier.ca.file", "/nowhere.pem", "hint: klamm.tier.ca.file has certificates"),
         (

@@ -53,7 +53,9 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
                 }
                 Ok(answer) => match ErrorCode::from_number(answer.error_code) {
                     Some(ErrorCode::InvalidRequest) => {
-                        return Reply::Close("the active controller cannot read it".to_owned());
+                        return Reply::Close(
+                            "the active controller cannot parse the forwarded request".to_owned(),
+                        );
                     }
                     code => code.map_or("an unknown error", ErrorCode::name).to_owned(),
                 },
@@ -65,7 +67,7 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
         if gives_up || clock.tick() >= deadline {
             call.count([number(ErrorCode::RequestTimedOut)], Duration::ZERO);
             // The client asks again, here or elsewhere: whether it was done, nobody knows.
-            return Reply::Close(format!("the active controller does not answer: {problem}"));
+            return Reply::Close(format!("no response from the active controller: {problem}"));
         }
         // An election is under way; it takes less than a second.
         clock.sleep(PAUSE).await;

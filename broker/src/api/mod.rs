@@ -70,7 +70,7 @@ macro_rules! switchboard {
                     Box::pin(obeyed(shared, answer))
                 })*
                 $(ApiKey::$broker_api => decoded(call, body, $broker_room::$broker_file::handle),)*
-                other => reject(&call, format!("{} is not served", other.name())),
+                other => reject(&call, format!("{} is not supported", other.name())),
             }
         }
     };
@@ -154,7 +154,10 @@ pub(crate) fn start(context: &Rc<Context>, frame: BytesMut) -> LocalFuture<Reply
     start_with(context, frame, |call, key, body| {
         let is_between_brokers = BETWEEN_BROKERS.contains(&key);
         if (is_between_brokers || key.is_private()) && !is_internal(context) {
-            return reject(&call, format!("{} is not served on {}", key.name(), context.listener));
+            return reject(
+                &call,
+                format!("{} is not available on listener {}", key.name(), context.listener),
+            );
         }
         if key == ApiKey::DescribeBrokers
             && let Some(why) = shared.hindrance.why()
@@ -188,7 +191,7 @@ fn start_here(context: &Rc<Context>, frame: BytesMut) -> LocalFuture<Reply> {
         if CONTROLLER.contains(&key) {
             dispatch(call, key, body)
         } else {
-            reject(&call, format!("{} is not passed on", key.name()))
+            reject(&call, format!("{} cannot be forwarded", key.name()))
         }
     })
 }
@@ -215,7 +218,7 @@ fn start_with(
             // How clients of later versions begin: no failure.
             return Box::pin(std::future::ready(cluster::api_versions::unsupported(&call)));
         }
-        return reject(&call, format!("version {version} of {} is not served", key.name()));
+        return reject(&call, format!("version {version} of {} is not supported", key.name()));
     }
     if is_old(key, version) {
         call.context.old_client.get_or_init(|| {

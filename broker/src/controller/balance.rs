@@ -59,7 +59,7 @@ async fn round(shared: &Arc<Shared>) -> bool {
     let controller = state.controller();
     if let Some(hold) = controller.balance_hold() {
         // Nobody is asked for sizes that are not needed yet.
-        tracing::debug!(%hold, "the balancer waits");
+        tracing::debug!(%hold, "balancing is paused");
         return false;
     }
     let moves_max = state.settings.broker.balance_moves_max;
@@ -68,7 +68,7 @@ async fn round(shared: &Arc<Shared>) -> bool {
     let decided = shared.control.decide(move |c| c.carry_on_balance(&sizes, moves_max)).await;
     match decided {
         Ok(Round { hold: Some(hold), .. }) => {
-            tracing::debug!(%hold, "the balancer waits");
+            tracing::debug!(%hold, "balancing is paused");
             false
         }
         Ok(Round { hold: None, begun: 0 }) => true,
@@ -77,7 +77,7 @@ async fn round(shared: &Arc<Shared>) -> bool {
             false
         }
         Err(error) => {
-            tracing::debug!(%error, "the balancer waits for the quorum");
+            tracing::debug!(%error, "balancing is waiting for the metadata quorum");
             false
         }
     }
@@ -122,7 +122,7 @@ async fn ask(shared: &Shared, id: BrokerId) -> Option<DescribeLogDirsResponse> {
     let answer: Result<_, client::Error> = asked.await;
     answer
         .inspect_err(|error| {
-            tracing::debug!(broker = id.0, %error, "it does not tell how large its partitions are");
+            tracing::debug!(broker = id.0, %error, "cannot get partition sizes from broker");
         })
         .ok()
 }
@@ -141,10 +141,10 @@ pub(crate) async fn return_leaders(shared: Arc<Shared>) {
             match shared.control.decide(move |c| c.return_leaders(percentage)).await {
                 Ok(0) => break,
                 Ok(returned) => {
-                    tracing::info!(partitions = returned, "preferred leaders lead again");
+                    tracing::info!(partitions = returned, "elected preferred leaders");
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "leaders return later");
+                    tracing::debug!(%error, "preferred leader election failed; will retry");
                     break;
                 }
             }

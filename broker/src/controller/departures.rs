@@ -56,7 +56,11 @@ pub(super) async fn let_go(shared: Arc<Shared>, broker: BrokerId, obeyed: u64) {
     }
     let decided = shared.control.decide(move |controller| controller.let_go(&departures)).await;
     if let Err(error) = decided {
-        tracing::debug!(%broker, %error, "it is let go with its next heartbeat");
+        tracing::debug!(
+            %broker,
+            %error,
+            "cannot remove the stopping broker from the ISR; will retry on its next heartbeat"
+        );
     }
 }
 

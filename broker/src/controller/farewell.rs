@@ -94,19 +94,27 @@ pub(crate) async fn wait_until_safe(shared: &Arc<Shared>) {
             }
         };
         if in_vain.is_some_and(|since| clock.tick() >= since + COMES_BACK) {
-            tracing::info!(%why, "stopping: there is nobody to wait for");
+            tracing::info!(
+                %why,
+                "stopping without the disruption lease: no controller is available, or all \
+                 brokers are stopping"
+            );
             return;
         }
         if why != told {
-            tracing::info!(%why, "waiting before the stop");
+            tracing::info!(%why, "waiting until it is safe to stop");
             told = why;
         }
         clock.sleep(PAUSE).await;
     }
     if patience().is_zero() {
-        tracing::info!("stopping: nobody is to wait (klamm.stop.wait.ms)");
+        tracing::info!("stopping without waiting: klamm.stop.wait.ms is 0");
     } else {
-        tracing::warn!(why = %told, "stopping although it is not the time; hint: klamm.stop.wait.ms");
+        tracing::warn!(
+            why = %told,
+            "timed out waiting until it is safe to stop; stopping anyway; hint: raise \
+             klamm.stop.wait.ms to wait longer"
+        );
     }
 }
 

@@ -66,7 +66,7 @@ impl Ask for DisruptionLeaseRequest {
             RENEW => renew(shared, lease).await,
             RELEASE => release(shared, lease).await,
             TELL => confirm(shared).await,
-            other => Some((ErrorCode::InvalidRequest, 0, format!("there is no operation {other}"))),
+            other => Some((ErrorCode::InvalidRequest, 0, format!("unknown operation {other}"))),
         };
         let (code, refusal, why) = match refused {
             None => (ErrorCode::None, 0, None),
@@ -201,7 +201,7 @@ async fn end(shared: &Arc<Shared>) {
         if is_over { controller.end_lease() } else { nothing }
     });
     if let Err(error) = decided.await {
-        tracing::debug!(%error, "the lease has run out, and cannot be ended yet");
+        tracing::debug!(%error, "cannot release the expired disruption lease; will retry");
         shared.world.clock.sleep(PAUSE).await;
     }
 }

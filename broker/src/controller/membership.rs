@@ -151,7 +151,7 @@ pub(crate) async fn join(shared: &Arc<Shared>, link: &Link, who: &Introduction) 
                     tracing::warn!(
                         error = name,
                         why,
-                        "the controller does not register this broker; trying on"
+                        "the controller rejected this broker's registration; retrying"
                     );
                     shared.hindrance.tell(format!("not registered: {why} ({name})"));
                 }
@@ -173,19 +173,19 @@ fn why_not_registered(shared: &Shared, code: Option<ErrorCode>) -> String {
             let finalized = state.image.features().map(|(name, level)| format!("{name} {level}"));
             let finalized = finalized.collect::<Vec<_>>().join(", ");
             format!(
-                "this build supports {ours}, and the cluster has finalized another level ({finalized}); \
-                 hint: run a newer version of klamm"
+                "this version supports {ours}, but the cluster has finalized {finalized}; hint: \
+                 run a newer version of klamm"
             )
         }
         Some(ErrorCode::DuplicateBrokerRegistration) => {
-            "another process with this node.id is registered, with another data directory"
+            "another process is registered with this node.id and a different data directory"
                 .to_owned()
         }
         Some(ErrorCode::InvalidRegistration)
             if shared.state().settings.broker.is_controller_only() =>
         {
-            "a controller only holds no replicas; hint: give this node both process.roles, drain it, and try \
-             again"
+            "a dedicated controller cannot hold replicas; hint: set \
+             process.roles=broker,controller, drain the node, and try again"
                 .to_owned()
         }
         code => code.map_or("an unknown error", ErrorCode::text).to_owned(),
@@ -245,7 +245,7 @@ pub(crate) async fn stay(
             Ok(answer) if answer.error_code == ErrorCode::StaleBrokerEpoch.number() => {
                 // Fenced brokers keep their epoch; only a registration by another process, or a quorum
                 // that lost its past, makes it stale.
-                tracing::warn!("the registration is not known any more: registering again");
+                tracing::warn!("the broker epoch is stale; registering again");
                 if let Err(error) = join_again(&shared, &link, &mut who, &data_dir).await {
                     // Who serves without having kept its epoch would be taken for one that never served.
                     return shared.disk_failure.tell(&error);

@@ -25,7 +25,7 @@ pub(crate) async fn carry_on_moves(shared: Arc<Shared>) {
             let moved = step(&shared, &state).await;
             shared.world.clock.sleep(PAUSE).await;
             if let Err(error) = moved {
-                tracing::debug!(%error, "moves wait for the quorum");
+                tracing::debug!(%error, "reassignments are waiting for the metadata quorum");
                 continue;
             }
         }

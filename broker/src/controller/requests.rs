@@ -80,7 +80,7 @@ impl Ask for BrokerRegistrationRequest {
                 BrokerRegistrationResponse { broker_epoch, ..Default::default() }
             }
             Ok(Err(error)) => {
-                tracing::debug!(%error, "a broker is not registered");
+                tracing::debug!(%error, "broker registration rejected");
                 refused(match error {
                     RegisterBrokerError::Duplicate { .. } => ErrorCode::DuplicateBrokerRegistration,
                     RegisterBrokerError::Feature { .. } => ErrorCode::UnsupportedVersion,

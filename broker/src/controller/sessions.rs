@@ -151,9 +151,11 @@ async fn fence(shared: &Arc<Shared>, term: u64, id: BrokerId, epoch: i64) -> boo
     let decided = decided.await;
     match &decided {
         Ok(Ok(false)) => return true,
-        Ok(Ok(true)) => tracing::warn!(broker = id.0, "not heard of: fenced"),
-        Ok(Err(unknown)) => tracing::debug!(%unknown, "not fenced"),
-        Err(error) => tracing::debug!(%error, "cannot be fenced yet"),
+        Ok(Ok(true)) => tracing::warn!(broker = id.0, "broker fenced: heartbeat lost"),
+        Ok(Err(unknown)) => {
+            tracing::debug!(%unknown, "broker not fenced: its registration has changed")
+        }
+        Err(error) => tracing::debug!(%error, "cannot fence the broker; will retry"),
     }
     if decided.is_ok() {
         let _ = step(shared, Event::Fenced { id, epoch });

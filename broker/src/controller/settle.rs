@@ -17,7 +17,9 @@ pub(crate) async fn settle(shared: &Arc<Shared>) {
     // Whoever changed the setting may go before this is done.
     let settled = spawn_local(async move {
         if !is_settled(&shared).await {
-            tracing::warn!("partitions do not follow a changed min.insync.replicas yet");
+            tracing::warn!(
+                "the new min.insync.replicas has not been applied to all partitions yet"
+            );
         }
     });
     // A panic of it has been told.

@@ -19,7 +19,10 @@ impl Ask for CommitTierRequest {
             ..Default::default()
         };
         let Ok(crc) = u32::try_from(self.manifest_crc) else {
-            return refused(ErrorCode::InvalidRequest, "a CRC has 32 bits".to_owned());
+            return refused(
+                ErrorCode::InvalidRequest,
+                "the manifest CRC must fit in 32 bits".to_owned(),
+            );
         };
         let (leader, epoch) = (BrokerId(self.broker_id), self.broker_epoch);
         let asked = CommitTier {

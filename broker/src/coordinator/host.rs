@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use engine::group::{Effects, Groups, OffsetsWanted, Reply, Request, Token};
 use engine::log::admit::Origin;
+use engine::metadata::CONSUMER_OFFSETS;
 use engine::{Now, Offset, TopicId};
 use tokio::sync::{Notify, oneshot};
 use wire::record::{BatchBuilder, Codec};
@@ -263,7 +264,7 @@ impl Host {
                 Some(told) => match told.await {
                     Ok(Ok(_)) => Ok(()),
                     Ok(Err(error)) => Err(error.to_string()),
-                    Err(_) => Err("the partition is gone".to_owned()),
+                    Err(_) => Err("the partition is no longer on this broker".to_owned()),
                 },
             };
             match outcome {
@@ -279,7 +280,8 @@ impl Host {
                     }
                 }
                 Err(error) => {
-                    tracing::error!(partition = self.id.index, error, "group state is not stored");
+                    let partition = format!("{CONSUMER_OFFSETS}-{}", self.id.index);
+                    tracing::error!(%partition, error, "cannot write group state");
                     self.abandon();
                     self.stirred.notify_one();
                 }
@@ -324,7 +326,8 @@ impl Host {
                     self.pass_time(&shard).await;
                 }
                 Err(error) => {
-                    tracing::error!(partition = self.id.index, error, "cannot load groups");
+                    let partition = format!("{CONSUMER_OFFSETS}-{}", self.id.index);
+                    tracing::error!(%partition, error, "cannot load groups");
                 }
             }
             shard.shared.world.clock.sleep(RETRY_PAUSE).await;

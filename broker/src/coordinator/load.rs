@@ -46,7 +46,7 @@ pub(super) async fn groups(shard: &Rc<Shard>, id: PartitionId) -> Result<(Groups
             Read::Memory(chunks) => chunks,
             Read::Bucket => {
                 let Some(tier) = partition.borrow().settings.tier else {
-                    return Err(format!("offset {from} is not here, nor in the bucket"));
+                    return Err(format!("offset {from} is in neither local nor remote storage"));
                 };
                 let request = ReadRequest {
                     from,
@@ -91,7 +91,7 @@ fn replay(groups: &mut Groups, chunk: &[u8]) -> Result<i64, String> {
             let record = record.map_err(|error| error.to_string())?;
             let Some(encoded) = EncodedRecord::read(&record) else { continue };
             if let Err(error) = groups.apply(&encoded) {
-                tracing::warn!(%error, offset = record.offset, "a group record is passed over");
+                tracing::warn!(%error, offset = record.offset, "skipping an invalid group record");
             }
         }
     }

@@ -35,13 +35,13 @@ pub(crate) enum Unavailable {
     #[error("the coordinator is loading")]
     Loading,
     /// There is no coordinator for it on this broker, or not any more, or its log cannot be read.
-    #[error("this broker does not coordinate the group")]
+    #[error("this broker is not the group's coordinator")]
     NotCoordinator,
     /// What it would decide could not be stored: nothing has changed.
-    #[error("too few replicas of the group's log are in sync")]
+    #[error("the group's offsets partition has too few in-sync replicas")]
     TooFewReplicas,
     /// What it decided was not stored in time. It may be yet.
-    #[error("the group's state is not stored in time")]
+    #[error("timed out writing the group's state")]
     Slow,
 }
 

@@ -66,9 +66,9 @@ impl State {
 /// Why records cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecordsError {
-    #[error("a metadata record cannot be read: {0}; hint: run the newer version of klamm")]
+    #[error("cannot decode a metadata record: {0}; hint: run a newer version of klamm")]
     Record(#[from] DecodeRecordError),
-    #[error("a metadata entry is cut short")]
+    #[error("a metadata entry is truncated")]
     Cut,
 }
 
@@ -107,11 +107,11 @@ fn dynamic_settings(settings: &Settings, image: &Image, node: BrokerId) -> Setti
     let broker = image.config(&Resource::Broker(node));
     let dynamic = settings.with_dynamic((*cluster).clone(), (*broker).clone());
     let dynamic = dynamic.or_else(|error| {
-        tracing::error!(%error, "a dynamic broker setting is ignored");
+        tracing::error!(%error, "ignoring an invalid dynamic broker setting");
         settings.with_known_dynamic(&cluster, &broker)
     });
     dynamic.unwrap_or_else(|error| {
-        tracing::error!(%error, "dynamic broker settings are ignored");
+        tracing::error!(%error, "ignoring all dynamic broker settings");
         settings.clone()
     })
 }

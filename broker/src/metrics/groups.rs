@@ -211,7 +211,7 @@ impl Logs {
     async fn of(shared: &Shared, leader: BrokerId, positions: &[&Position]) -> Self {
         let mut logs = Self::default();
         if let Err(error) = logs.ask(shared, leader, positions).await {
-            tracing::debug!(%leader, %error, "the lag of some groups is not known");
+            tracing::debug!(%leader, %error, "cannot determine the lag of some groups");
         }
         logs
     }

@@ -76,7 +76,7 @@ pub(crate) enum End {
     Client,
     #[error("idle for too long")]
     Idle,
-    #[error("a frame did not arrive in time")]
+    #[error("timed out reading a request")]
     SlowFrame,
     #[error("{0}")]
     Refused(String),

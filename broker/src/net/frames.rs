@@ -37,7 +37,9 @@ pub(crate) const SCRATCH_BYTES: usize = 16 * 1024;
 /// Why the stream cannot be read on.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    #[error("frame of {found} bytes, allowed are {FRAME_BYTES_MIN} to {max}")]
+    #[error(
+        "request size {found} is outside the allowed range of {FRAME_BYTES_MIN} to {max} bytes"
+    )]
     Size { found: i32, max: usize },
     #[error("{0}")]
     Io(#[from] io::Error),

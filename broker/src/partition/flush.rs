@@ -63,7 +63,11 @@ fn carry_on(shared: &Arc<Shared>, partition: &PartitionRef, mut job: FlushJob) {
                     }
                     if !std::mem::replace(&mut is_told, true) {
                         let partition = partition.borrow();
-                        tracing::warn!(partition = %partition.name(), %error, "a flush waits for room");
+                        tracing::warn!(
+                            partition = %partition.name(),
+                            %error,
+                            "flush is waiting for free disk space or file descriptors"
+                        );
                     }
                     shared.world.clock.sleep(FULL_PAUSE).await;
                 }
@@ -159,7 +163,7 @@ fn failed(shared: &Arc<Shared>, partition: &PartitionRef, error: &FlushError) {
     partition.flushing = false;
     tracing::error!(
         partition = %partition.name(), %error,
-        "a flush failed: nothing more is written until the broker restarts"
+        "flush failed; writes are disabled until the broker restarts"
     );
     partition.fail(&error.to_string());
     partition.jobs_done.notify_waiters();

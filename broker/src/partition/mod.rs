@@ -336,7 +336,7 @@ impl Partition {
                 }
             }
             Err(error) => {
-                tracing::error!(partition = %self.name(), %error, "cannot write");
+                tracing::error!(partition = %self.name(), %error, "cannot write to the log");
                 // Some of it may be there.
                 let end = self.log.state().end();
                 self.begin_epoch_behind(end);
@@ -523,7 +523,7 @@ fn acknowledge(waiting: &mut VecDeque<Ack>, to: Offset, log_start: Offset) {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Missing {
     /// There is no such topic or partition; or not any more.
-    #[error("there is no such partition")]
+    #[error("the partition does not exist")]
     Unknown,
     /// Its log could not be opened.
     #[error("the partition is offline: {0}")]
@@ -532,7 +532,7 @@ pub(crate) enum Missing {
     #[error("a deleted topic of this name is still being removed")]
     BeingRemoved,
     /// Another broker leads it, or nobody does.
-    #[error("this broker does not lead the partition")]
+    #[error("this broker is not the leader of the partition")]
     NotLeader,
     /// The broker is stopping.
     #[error("the broker is stopping")]
@@ -551,7 +551,7 @@ pub(crate) enum Refused {
         "the broker's storage limit is reached{}; hint: lower retention, or raise the Cluster's \
          storage.size (klamm.storage.limit.bytes)",
         bucket.as_ref().map_or(String::new(), |why| format!(
-            ", and old segments cannot go to the bucket: {why}"
+            ", and segments cannot be uploaded to the bucket: {why}"
         ))
     )]
     StorageLimit {
@@ -559,9 +559,9 @@ pub(crate) enum Refused {
         bucket: Option<String>,
     },
     /// The cluster is a read-only copy.
-    #[error("this cluster is a read-only copy; hint: write to the one whose bucket it shows")]
+    #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
     Copy,
     /// Fewer replicas are in sync than `min.insync.replicas` asks for.
-    #[error("{in_sync} replicas are in sync, min.insync.replicas asks for {wanted}")]
+    #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {wanted}")]
     NotEnoughReplicas { in_sync: usize, wanted: i32 },
 }

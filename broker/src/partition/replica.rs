@@ -123,7 +123,11 @@ impl Partition {
             self.log.forget_queued();
         }
         if let Some(from) = self.rotten_from() {
-            tracing::error!(partition = %self.name(), from, "records of a leader epoch that has not begun");
+            tracing::error!(
+                partition = %self.name(),
+                from,
+                "log is corrupt: it has records from a future leader epoch"
+            );
             self.found_damage(from);
         }
         self.wake_all();
@@ -316,7 +320,11 @@ impl Partition {
         let answer = follower::Answer { error, diverging, log_start: data.log_start_offset };
         match follow.answered(&answer, self.log.state(), self.log.epochs(), now) {
             follower::Step::Nothing => {
-                tracing::debug!(partition = %self.name(), error = error.name(), "not copied now");
+                tracing::debug!(
+                    partition = %self.name(),
+                    error = error.name(),
+                    "replica fetch failed; will retry"
+                );
                 Copied::Nothing
             }
             follower::Step::Cut { .. } | follower::Step::StartAgain { .. } if self.flushing => {
@@ -379,7 +387,7 @@ impl Partition {
             None => self.log.truncate_to(cut.to).map(|_| ()),
         };
         if let Err(error) = done {
-            tracing::error!(partition = %self.name(), %error, "cannot cut the log");
+            tracing::error!(partition = %self.name(), %error, "cannot truncate the log");
             return;
         }
         let to = self.log.state().end();
@@ -388,16 +396,17 @@ impl Partition {
         self.lack.is_due &= !goes_behind;
         if goes_behind {
             tracing::info!(
-                partition = %self.name(), from = before, to, "the log goes on behind what is in the bucket"
+                partition = %self.name(), from = before, to,
+                "restarted the local log at a later offset; earlier records are in remote storage"
             );
         } else if cut.is_committed {
             tracing::error!(
                 partition = %self.name(), from = before, to, watermark,
-                "records that were committed are cut off: the leader does not have them"
+                "truncated committed records that the leader does not have"
             );
         } else {
             tracing::info!(
-                partition = %self.name(), from = before, to, "cut off what the leader does not have"
+                partition = %self.name(), from = before, to, "truncated the log to match the leader"
             );
         }
     }
@@ -426,7 +435,11 @@ impl Partition {
         let records = data.records.iter().filter(|_| asked.max_bytes > 0);
         for piece in records.flat_map(wire::Records::chunks) {
             if let Err(error) = self.log.admit_replica(piece, now) {
-                tracing::error!(partition = %self.name(), %error, "cannot copy from the leader");
+                tracing::error!(
+                    partition = %self.name(),
+                    %error,
+                    "cannot append records fetched from the leader"
+                );
                 if let Role::Follower(follow) = &mut self.role {
                     follow.failed(now);
                 }
@@ -511,7 +524,11 @@ impl Partition {
             return false;
         }
         let Some(from) = self.damaged_from else { return false };
-        tracing::warn!(partition = %self.name(), from, "a damaged log is cut, and copied again from there");
+        tracing::warn!(
+            partition = %self.name(),
+            from,
+            "truncating a corrupt log to refetch it from the leader"
+        );
         self.plan_cut(from, false, false);
         true
     }

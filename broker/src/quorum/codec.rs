@@ -19,7 +19,7 @@ use super::proposal::{
 
 /// Bytes that are not what they should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are no {0}")]
+#[error("malformed quorum data: expected {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
 /// A type with a binary form.
@@ -80,7 +80,7 @@ impl Code for bool {
         match u8::read(from)? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(Malformed("yes or no")),
+            _ => Err(Malformed("boolean")),
         }
     }
 }
@@ -102,7 +102,7 @@ impl Code for Bytes {
     fn read(from: &mut Bytes) -> Result<Self, Malformed> {
         let len = read_len(from)?;
         if len > from.len() {
-            return Err(Malformed("bytes of that length"));
+            return Err(Malformed("bytes of the declared length"));
         }
         Ok(from.split_to(len))
     }
@@ -315,7 +315,7 @@ impl Code for AppendEntriesRequest<Types> {
         let first = request.prev_log_id.map_or(0, |previous| previous.index + 1);
         let indexes = request.entries.iter().map(|entry| entry.log_id.index);
         if !indexes.eq((first..).take(request.entries.len())) {
-            return Err(Malformed("entries that follow on one another"));
+            return Err(Malformed("consecutive entries"));
         }
         let ids = request.prev_log_id.into_iter();
         let mut ids = ids.chain(request.entries.iter().map(|entry| entry.log_id));
@@ -324,7 +324,7 @@ impl Code for AppendEntriesRequest<Types> {
         if ids.any(|id| std::mem::replace(&mut term, id.leader_id.term) > id.leader_id.term)
             || term > leads_in
         {
-            return Err(Malformed("entries of the terms up to the leader's"));
+            return Err(Malformed("ascending terms up to the leader's term"));
         }
         Ok(request)
     }
@@ -352,7 +352,7 @@ impl Code for AppendEntriesResponse<Types> {
             1 => Code::read(from).map(Self::PartialSuccess),
             2 => Ok(Self::Conflict),
             3 => Code::read(from).map(Self::HigherVote),
-            _ => Err(Malformed("answer to new entries")),
+            _ => Err(Malformed("append response")),
         }
     }
 }
@@ -437,7 +437,7 @@ impl Code for Result<(), TransferLeaderError<Types>> {
                 let (expected, actual) = Code::read(from)?;
                 Err(TransferLeaderError::LogNotFlushed { expected, actual })
             }
-            _ => return Err(Malformed("answer to a handover")),
+            _ => return Err(Malformed("leadership transfer response")),
         })
     }
 }
@@ -527,11 +527,11 @@ mod tests {
         assert_eq!(append(highest, Some((2, 4)), &[(2, 5), (3, 6)]), Ok(()));
         assert_eq!(append(1, None, &[(0, 0), (1, 1)]), Ok(()));
         assert_eq!(append(highest + 1, None, &[]), Err(Malformed("node id")));
-        let gap = Err(Malformed("entries that follow on one another"));
+        let gap = Err(Malformed("consecutive entries"));
         assert_eq!(append(1, None, &[(1, 1)]), gap);
         assert_eq!(append(1, Some((1, 4)), &[(1, 6)]), gap);
         assert_eq!(append(1, Some((1, 4)), &[(1, 5), (1, 5)]), gap);
-        let terms = Err(Malformed("entries of the terms up to the leader's"));
+        let terms = Err(Malformed("ascending terms up to the leader's term"));
         assert_eq!(append(1, Some((2, 4)), &[(1, 5)]), terms);
         assert_eq!(append(1, Some((2, 4)), &[(4, 5)]), terms);
         assert_eq!(append(1, Some((1, u64::MAX)), &[]), Err(Malformed("term or index")));

@@ -62,25 +62,30 @@ impl Kind {
 pub(crate) enum StoreError {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error("{path}: not a metadata file of klamm")]
+    #[error("{path}: not a klamm metadata file")]
     Foreign { path: PathBuf },
     #[error(
-        "{path}: format {found}, this klamm reads up to {VERSION}; hint: run the newer version"
+        "{path}: format {found}, but this version supports up to {VERSION}; hint: run a newer \
+         version of klamm"
     )]
     Newer { path: PathBuf, found: u32 },
-    #[error("{path}: the checksum is wrong; hint: restore it from a backup, nothing was changed")]
+    #[error(
+        "{path}: checksum mismatch; hint: restore the file from a backup (it has not been \
+         modified)"
+    )]
     Damaged { path: PathBuf },
     #[error(
-        "{path}: entry {index} at byte {position} is damaged and later entries are not; \
-         hint: restore the file from a backup, nothing was changed"
+        "{path}: entry {index} at byte {position} is damaged, but later entries are intact; hint: \
+         restore the file from a backup (it has not been modified)"
     )]
     DamagedEntry { path: PathBuf, index: u64, position: usize },
     #[error(
-        "{path}: a recovery was begun and not finished; hint: `klamm cluster recover --data-dir {}` again",
+        "{path}: quorum recovery was interrupted; hint: run `klamm cluster recover --data-dir {}` \
+         again",
         path.parent().unwrap_or(path).display()
     )]
     HalfRecovered { path: PathBuf },
-    #[error("{path}: {source}; hint: run the newer version of klamm")]
+    #[error("{path}: {source}; hint: run a newer version of klamm")]
     Unreadable { path: PathBuf, source: Malformed },
 }
 

@@ -100,8 +100,8 @@ fn judge(me: u64, mine: &Hello, others: &BTreeMap<u64, Option<Hello>>, may_begin
             Relation::Newer => return Verdict::StartOver { successor },
             Relation::Rival => {
                 return Verdict::Wait(format!(
-                    "the quorum was recovered here and on node {successor}, which do not know of each \
-                     other; hint: empty the data directory of the one that is to follow"
+                    "the quorum was recovered independently on this node and on node {successor}; \
+                     hint: choose one to keep, and empty the data directory of the other"
                 ));
             }
             Relation::Same | Relation::Older => {}
@@ -125,12 +125,12 @@ fn judge(me: u64, mine: &Hello, others: &BTreeMap<u64, Option<Hello>>, may_begin
         return match base.members.iter().find(|(member, _)| *member == me) {
             Some((_, disk)) if *disk == mine.directory => Verdict::GoOn,
             Some(_) => Verdict::Wait(format!(
-                "node {with_data} knows node {me} with another disk, and this one is empty: it has no \
-                 vote before the others have given it one"
+                "node {me} has an empty disk, but node {with_data} has it recorded with a \
+                 different disk; waiting for the quorum to add it as a voter"
             )),
             None => Verdict::Wait(format!(
-                "node {with_data} has data and does not know node {me}: it has no vote before the \
-                 others have given it one"
+                "node {with_data} has metadata that does not list node {me}; waiting for the \
+                 quorum to add it as a voter"
             )),
         };
     }
@@ -144,7 +144,7 @@ fn judge(me: u64, mine: &Hello, others: &BTreeMap<u64, Option<Hello>>, may_begin
         others.iter().filter(|(_, hello)| hello.is_none()).map(|(id, _)| id.to_string()).collect();
     if !silent.is_empty() {
         return Verdict::Wait(format!(
-            "a new cluster needs an answer of every voter, and none comes from {}",
+            "forming a new cluster requires a response from every voter; no response from {}",
             silent.join(", ")
         ));
     }
@@ -152,7 +152,9 @@ fn judge(me: u64, mine: &Hello, others: &BTreeMap<u64, Option<Hello>>, may_begin
         return Verdict::Gone;
     }
     if others.keys().any(|id| *id < me) {
-        return Verdict::Wait("the voter with the lowest id has yet to begin".to_owned());
+        return Verdict::Wait(
+            "waiting for the voter with the lowest id to form the quorum".to_owned(),
+        );
     }
     let mut disks: BTreeMap<u64, Uuid> =
         answers().map(|(id, hello)| (id, hello.directory)).collect();
@@ -161,19 +163,20 @@ fn judge(me: u64, mine: &Hello, others: &BTreeMap<u64, Option<Hello>>, may_begin
 }
 
 /// Why nothing is served when all disks are empty that should not be.
-const GONE: &str = "the disks of all voters are empty, and klamm.formation=join says that this cluster was formed \
-                    before: what was decided is gone, so nothing is served; hint: bring the disks back; if they \
-                    are gone for good, this cluster is, and a new one begins with klamm.formation=initial and \
-                    another klamm.cluster.id";
+const GONE: &str = "the disks of all voters are empty, but klamm.formation=join means that the \
+                    cluster already existed: its metadata is lost, so no requests are served; \
+                    hint: reattach the original disks; if they are permanently lost, create a new \
+                    cluster with klamm.formation=initial and a different klamm.cluster.id";
 
 /// Why nothing is served, and what a person can do about it. `dir`: the data directory, if it is here.
 fn lost_text(with_data: u64, lost: &[u64], dir: Option<&Path>) -> String {
     let lost = lost.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let dir = dir.map_or("LOG_DIRS".to_owned(), |dir| dir.display().to_string());
     format!(
-        "the disks of a majority of voters are not those that were used before (nodes {lost}): what was \
-         decided may be lost, so nothing is served; hint: bring these disks back; if they are gone for \
-         good, stop node {with_data}, run `klamm cluster recover --data-dir {dir}` there, and start it again"
+        "a majority of voters no longer have their original disks (nodes {lost}): committed \
+         metadata may be lost, so no requests are served; hint: reattach the original disks; if \
+         they are permanently lost, stop node {with_data}, run `klamm cluster recover --data-dir \
+         {dir}` there, and start it again"
     )
 }
 
@@ -237,7 +240,7 @@ async fn look(core: &Core, peers: &BTreeMap<u64, Peer>) -> Option<Unformed> {
     let others = join_all(peers.iter().map(|(id, peer)| async move {
         let answer: Result<Hello, AskError> = peer.ask(Kind::Hello, &(), ANSWER_TIME_MAX).await;
         let answer = answer.inspect_err(|error| {
-            tracing::debug!(node = id, %error, "a voter does not answer");
+            tracing::debug!(node = id, %error, "voter is not responding");
         });
         (*id, answer.ok())
     }));
@@ -325,7 +328,7 @@ mod tests {
         let told = |others: BTreeMap<u64, Option<Hello>>| judge(1, &empty(1), &others, false);
         let both = |second| BTreeMap::from([(2, second), (3, Some(empty(3)))]);
         assert_eq!(told(both(Some(empty(2)))), Verdict::Gone);
-        waits(&told(both(None)), "none comes from 2");
+        waits(&told(both(None)), "no response from 2");
         assert_eq!(told(both(Some(with_data(2)))), Verdict::GoOn);
         assert_eq!(told(BTreeMap::new()), Verdict::Gone);
     }
@@ -344,7 +347,7 @@ mod tests {
 
     #[test]
     fn nothing_begins_before_all_have_answered_and_agree() {
-        waits(&judged(1, &empty(1), [Some(empty(2)), None]), "none comes from 3");
+        waits(&judged(1, &empty(1), [Some(empty(2)), None]), "no response from 3");
         let other = Hello { voters: "1,2".to_owned(), ..empty(3) };
         waits(&judged(1, &empty(1), [Some(empty(2)), Some(other)]), "differs");
     }
@@ -353,9 +356,9 @@ mod tests {
     fn an_empty_node_goes_on_only_as_the_disk_that_the_others_know() {
         assert_eq!(judged(1, &empty(1), [Some(with_data(2)), None]), Verdict::GoOn);
         let replaced = empty(9);
-        waits(&judged(1, &replaced, [Some(with_data(2)), None]), "another disk");
+        waits(&judged(1, &replaced, [Some(with_data(2)), None]), "a different disk");
         let without = Hello { members: vec![(2, disk(2))], ..with_data(2) };
-        waits(&judged(1, &empty(1), [Some(without), None]), "does not know node 1");
+        waits(&judged(1, &empty(1), [Some(without), None]), "does not list node 1");
     }
 
     #[test]
@@ -390,8 +393,8 @@ mod tests {
         // The other way round it does not matter, and who is empty follows the newer one.
         assert_eq!(judged(3, &recovered(5), [Some(with_data(1)), Some(empty(9))]), Verdict::GoOn);
         let verdict = judged(1, &empty(9), [Some(with_data(2)), Some(recovered(5))]);
-        waits(&verdict, "node 3 has data and does not know node 1");
+        waits(&verdict, "node 3 has metadata that does not list node 1");
         let rival = Hello { directory: disk(2), ..recovered(6) };
-        waits(&judged(3, &recovered(5), [None, Some(rival)]), "do not know of each other");
+        waits(&judged(3, &recovered(5), [None, Some(rival)]), "recovered independently");
     }
 }

@@ -129,7 +129,8 @@ pub(super) fn prepare(disk: &dyn Disk, folder: &Path) -> Result<(), StoreError> 
     set_aside().map_err(|source| StoreError::Io { path: folder.to_owned(), source })?;
     tracing::warn!(
         folder = %folder.display(),
-        "the quorum was recovered elsewhere: this node's own metadata are set aside, and it starts over"
+        "the quorum was recovered on another node; moved this node's metadata aside to fetch it \
+         again"
     );
     Ok(())
 }
@@ -175,8 +176,8 @@ impl Histories {
     pub(super) fn why_over(&self) -> Option<Arc<str>> {
         let id = self.successor.get().filter(|_| self.is_over.get())?;
         let why = format!(
-            "the quorum was recovered, as node {id} knows, and what this node has of the metadata is of \
-             before; hint: start it again: it sets that aside and follows the others"
+            "node {id} reports that the quorum was recovered, and this node's metadata predates \
+             the recovery; hint: restart this node to move the old metadata aside and rejoin"
         );
         Some(why.into())
     }
@@ -200,7 +201,10 @@ pub(super) async fn watch(core: Core) {
     let (disk, path) = (Arc::clone(&core.world.disk), histories.folder.join(OVER));
     let marked = blocking(&*core.world.tasks, Pool::Flush, move || disk.write_atomic(&path, b""));
     if let Err(error) = marked.await {
-        tracing::error!(%error, "cannot note that this node's metadata are of before a recovery");
+        tracing::error!(
+            %error,
+            "cannot record that this node's metadata predates a quorum recovery"
+        );
     }
     histories.is_over.set(true);
     core.stirred.notify_one();

@@ -84,7 +84,11 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
                 continue;
             }
             if next.leader != last.leader {
-                tracing::info!(leader = ?next.leader.map(|id| id.0), term = next.term, "leader of the quorum");
+                tracing::info!(
+                    leader = ?next.leader.map(|id| id.0),
+                    term = next.term,
+                    "quorum leader changed"
+                );
             }
             sender.send(next);
         }

@@ -111,7 +111,10 @@ impl LogStore {
         let len = bytes.len();
         let scan = scan(&bytes.into(), &path)?;
         if scan.end < len {
-            tracing::warn!(bytes = len - scan.end, "cut a torn entry off the metadata log");
+            tracing::warn!(
+                bytes = len - scan.end,
+                "truncated an incomplete entry at the end of the metadata log"
+            );
             file.set_len(scan.end as u64).map_err(failed(&path))?;
         }
         let end = scan.end as u64;
@@ -226,7 +229,7 @@ impl LogStore {
     }
 
     fn fail(&self, error: &io::Error) {
-        tracing::error!(%error, "the metadata log cannot be written: this node votes no more");
+        tracing::error!(%error, "cannot write the metadata log; this node has stopped voting");
         self.0.state.borrow_mut().failure.get_or_insert(error.to_string());
     }
 

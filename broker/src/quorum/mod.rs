@@ -384,7 +384,7 @@ impl Quorum {
     /// Hands leadership over, if it is here and there is anybody to take it.
     async fn hand_over(&self) {
         let Some(heir) = leadership::heir(&self.core) else { return };
-        tracing::info!(to = heir, "handing the active controller over");
+        tracing::info!(to = heir, "transferring quorum leadership");
         let (mut leaderships, clock) = (self.leaderships(), &self.core.world.clock);
         let deadline = clock.tick() + HANDOVER_TIME_MAX;
         let is_taken = |leader: Option<BrokerId>| leader.is_some_and(|id| id != self.node());
@@ -403,7 +403,7 @@ impl Quorum {
     async fn stop(&self) {
         self.core.log.patient().close();
         if self.core.raft.shutdown().await.is_err() {
-            tracing::error!("the quorum has panicked");
+            tracing::error!("the quorum task panicked");
         }
     }
 }

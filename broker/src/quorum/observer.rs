@@ -94,7 +94,7 @@ pub(super) async fn observe(core: Core) {
                 core.observed(leader.map(node_of));
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot follow the metadata yet");
+                tracing::debug!(%error, "cannot fetch metadata; will retry");
                 source.leader = None;
                 source.silent = target.map(|id| (id, clock.tick() + SILENCE));
                 source.unanswered = source.unanswered.saturating_add(1);

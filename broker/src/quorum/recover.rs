@@ -36,8 +36,8 @@ pub enum RecoverError {
     Store(String),
     /// It has none.
     #[error(
-        "{0} holds no metadata: its broker had no vote, or its disk is new; hint: recover from the broker \
-         that says that a majority is gone"
+        "{0} holds no metadata: its broker was not a voter, or the disk is new; hint: recover on \
+         the broker that reports the loss of a majority"
     )]
     Nothing(PathBuf),
     /// They cannot be written.

@@ -52,7 +52,7 @@ impl Patient {
             match blocking(&*self.world.tasks, Pool::Flush, move || again(&*disk)).await {
                 Err(error) if is_full(&error) && !self.is_closing.get() => {
                     if waits.is_none() {
-                        tracing::warn!(%error, "the metadata log waits for room on its disk");
+                        tracing::warn!(%error, "the metadata log is waiting for free disk space");
                         waits = Some(Waits::begin(&self.waiting));
                     }
                     self.world.clock.sleep(PAUSE).await;

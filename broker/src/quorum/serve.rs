@@ -135,14 +135,15 @@ fn refused(code: ErrorCode, why: &str) -> QuorumMessageResponse {
 async fn answer(core: &Core, request: QuorumMessageRequest) -> QuorumMessageResponse {
     let identity = &core.identity;
     if *request.cluster_id != *identity.cluster_id {
-        let why = format!("this is the cluster {}", identity.cluster_id);
+        let why =
+            format!("cluster id mismatch: this node belongs to cluster {}", identity.cluster_id);
         return refused(ErrorCode::InconsistentClusterId, &why);
     }
     let Some(kind) = Kind::from_number(request.kind) else {
-        return refused(ErrorCode::InvalidRequest, "a kind of message that is not known here");
+        return refused(ErrorCode::InvalidRequest, "unknown message type");
     };
     if kind != Kind::Hello && request.to_directory != identity.directory {
-        let why = "the disk that is meant is not in use here any more";
+        let why = "the directory id does not match this node's disk";
         return refused(ErrorCode::InvalidVoterKey, why);
     }
     if kind != Kind::Hello
@@ -163,14 +164,17 @@ async fn agree_on_history(
     request: &QuorumMessageRequest,
 ) -> Result<(), QuorumMessageResponse> {
     let (Ok(recoveries), true) = (u32::try_from(request.recoveries), request.from >= 0) else {
-        return Err(refused(ErrorCode::InvalidRequest, "a number is negative"));
+        return Err(refused(
+            ErrorCode::InvalidRequest,
+            "the node id and recovery count must not be negative",
+        ));
     };
     let theirs = History { recoveries, id: request.recovery };
     let relation = core.histories.own().relation_of(theirs);
     if relation == Relation::Newer && !is_said_by(core, BrokerId(request.from), theirs).await {
         return Err(refused(
             ErrorCode::NotController,
-            "of a history that its sender does not confirm",
+            "the sender did not confirm the quorum recovery in the request",
         ));
     }
     match relation {
@@ -181,18 +185,24 @@ async fn agree_on_history(
         }
         Relation::Newer => {
             core.histories.is_over_by(id_of(BrokerId(request.from)));
-            Err(refused(ErrorCode::NotController, "this node has yet to start over"))
+            Err(refused(
+                ErrorCode::NotController,
+                "this node has not rejoined the recovered quorum yet",
+            ))
         }
         Relation::Older => {
-            Err(refused(OUTDATED, "the quorum was recovered, and the sender is of before"))
+            Err(refused(OUTDATED, "the sender's metadata predates a quorum recovery"))
         }
         Relation::Rival => {
             tracing::error!(
                 node = request.from,
-                "the quorum was recovered on two nodes that do not know of each other; hint: empty the \
-                 data directory of the one that is to follow"
+                "the quorum was recovered independently on two nodes; hint: choose one to keep, \
+                 and empty the data directory of the other"
             );
-            Err(refused(ErrorCode::InconsistentClusterId, "of another recovery"))
+            Err(refused(
+                ErrorCode::InconsistentClusterId,
+                "the sender belongs to a different quorum recovery",
+            ))
         }
     }
 }

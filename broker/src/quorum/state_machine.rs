@@ -159,7 +159,7 @@ impl StateMachine {
             tracing::info!(
                 decided_on = proposal.decided_on,
                 version = self.state.version,
-                "a decision is void: it was made before another one"
+                "discarded a metadata change that was based on outdated state"
             );
             return Ok(Outcome::Void);
         }

@@ -96,19 +96,19 @@ pub(super) fn time_to_carry(bytes: usize) -> Duration {
 /// Why a peer's answer is of no use.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AskError {
-    #[error("node {0} has no address; hint: controller.quorum.voters")]
+    #[error("node {0} has no address; hint: check controller.quorum.voters")]
     NoAddress(u64),
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error("{0}")]
     Unopened(Rc<client::Error>),
-    #[error("no answer in time")]
+    #[error("the request timed out")]
     TimedOut,
     #[error("refused: {0}")]
     Refused(Str),
-    #[error("this node's metadata are of before a recovery")]
+    #[error("this node's metadata predates a quorum recovery")]
     Outdated,
-    #[error("cannot be read: {0}")]
+    #[error("invalid response: {0}")]
     Malformed(#[from] Malformed),
 }
 

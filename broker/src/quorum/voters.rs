@@ -35,21 +35,22 @@ const ENLISTING: &str = "quorum.enlisting";
 pub(crate) enum VoterError {
     #[error("this node is not the active controller")]
     NotController { leader: Option<BrokerId> },
-    #[error("node {0} votes already, with this disk")]
+    #[error("node {0} is already a voter with this directory id")]
     Duplicate(BrokerId),
     #[error(
-        "node {0} votes with another disk; hint: a broker that is registered with the new disk takes its place"
+        "node {0} is a voter with a different directory id; hint: the broker must register with \
+         its new disk to replace that voter"
     )]
     OtherDisk(BrokerId),
-    #[error("node {0} does not vote, or not with this disk")]
+    #[error("node {0} is not a voter, or has a different directory id")]
     NotFound(BrokerId),
     #[error("node {0} is the last voter")]
     Last(BrokerId),
-    #[error("node {node} cannot be asked: {why}")]
+    #[error("node {node} is unreachable: {why}")]
     Unreachable { node: BrokerId, why: String },
-    #[error("node {0} uses another disk")]
+    #[error("node {0} has a different directory id")]
     NotThatDisk(BrokerId),
-    #[error("no answer of a majority in time; it may still come about")]
+    #[error("timed out waiting for a majority of voters; the change may still take effect")]
     TimedOut,
     #[error("{0}")]
     Raft(String),
@@ -109,7 +110,10 @@ async fn add(
         if registered.is_none_or(|broker| broker.directory != directory) {
             return Err(VoterError::OtherDisk(node));
         }
-        tracing::info!(%node, "a voter's disk was replaced: it is removed, and added again");
+        tracing::info!(
+            %node,
+            "a voter's disk was replaced; removing the voter and adding it again"
+        );
         remove(core, node).await?;
     }
     let voter = Voter { address, directory };
@@ -118,7 +122,7 @@ async fn add(
     let promoted =
         core.raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true);
     within(core, CHANGE_MAX, promoted).await?;
-    tracing::info!(%node, %directory, "votes from now on");
+    tracing::info!(%node, %directory, "added voter");
     Ok(())
 }
 
@@ -136,7 +140,7 @@ async fn remove(core: &Core, node: BrokerId) -> Result<(), VoterError> {
     let gone =
         core.raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false);
     within(core, CHANGE_MAX, gone).await?;
-    tracing::info!(%node, "votes no more");
+    tracing::info!(%node, "removed voter");
     Ok(())
 }
 
@@ -172,8 +176,8 @@ pub(super) async fn complete_changes(core: Core) {
         if left.is_some() && left == before {
             let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
             match within(&core, CHANGE_MAX, core.raft.change_membership(nothing, false)).await {
-                Ok(()) => tracing::info!("completed a change of voters that was left half done"),
-                Err(error) => tracing::warn!(%error, "a change of voters stays half done"),
+                Ok(()) => tracing::info!("completed an interrupted voter change"),
+                Err(error) => tracing::warn!(%error, "cannot complete an interrupted voter change"),
             }
         }
         before = left;
@@ -260,7 +264,7 @@ pub(super) async fn enlist(core: Core) {
             Enlistment::Votes => break,
             Enlistment::Decided => continue,
             Enlistment::Taken => {
-                tracing::info!("its vote was taken: this node follows, and asks for no other");
+                tracing::info!("this node was removed from the voters; continuing as an observer");
                 return;
             }
             Enlistment::Asks => {}
@@ -279,7 +283,11 @@ pub(super) async fn enlist(core: Core) {
             Ok(()) => break,
             Err(why) if why == told => {}
             Err(why) => {
-                tracing::warn!(%why, leader, "this node has no vote yet, and asks on for one");
+                tracing::warn!(
+                    %why,
+                    leader,
+                    "this node has not been added as a voter yet; retrying"
+                );
                 told = why;
             }
         }
@@ -287,7 +295,11 @@ pub(super) async fn enlist(core: Core) {
     if disk.exists(&mark)
         && let Err(error) = disk.remove_file(&mark)
     {
-        tracing::warn!(%error, "this node votes, and would ask for its vote again if that was taken");
+        tracing::warn!(
+            %error,
+            "cannot delete the pending-voter marker; if removed as a voter, this node may ask to \
+             be added again"
+        );
     }
 }
 

@@ -75,7 +75,7 @@ async fn give_up(shared: &Arc<Shared>, link: &Link, damaged: &[Damaged]) -> bool
     match link.ask(request, TIMEOUT).await {
         Ok(answer) => answer.error_code == 0 && !is_outdated(&answer),
         Err(error) => {
-            tracing::debug!(%error, "the standing of damaged logs cannot be given up now");
+            tracing::debug!(%error, "cannot report corrupt replicas to the controller; will retry");
             false
         }
     }

@@ -142,7 +142,11 @@ impl Fetcher {
             match self.copy(&shard, &mut pause).await {
                 Left::Changed => {}
                 Left::Failed(error) => {
-                    tracing::debug!(leader = self.lane.leader.0, %error, "cannot fetch; trying on");
+                    tracing::debug!(
+                        leader = self.lane.leader.0,
+                        %error,
+                        "cannot fetch from the leader; retrying"
+                    );
                     shard.shared.world.clock.sleep(pause).await;
                     pause = (pause * 2).min(PAUSE_MAX);
                 }

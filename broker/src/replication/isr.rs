@@ -53,7 +53,7 @@ pub(crate) async fn propose_changes(shard: Rc<Shard>) {
             Ok(answer) => settle(&shard, &asked, &answer),
             Err(error) => {
                 // Whether it was done is told by the metadata log; until then both sets count.
-                tracing::debug!(%error, "the in-sync replicas cannot be changed now");
+                tracing::debug!(%error, "ISR update failed");
                 for id in asked {
                     with_partition(&shard, id, crate::partition::Partition::proposal_unanswered);
                 }
@@ -157,7 +157,11 @@ fn settle(shard: &Rc<Shard>, asked: &[PartitionId], answer: &AlterPartitionRespo
         for data in &topic.partitions {
             let id = PartitionId { topic: topic.topic_id, index: data.partition_index };
             let code = ErrorCode::from_number(data.error_code);
-            tracing::debug!(?id, code = code.map_or("unknown", ErrorCode::name), "who is in sync");
+            tracing::debug!(
+                ?id,
+                code = code.map_or("unknown", ErrorCode::name),
+                "ISR update response"
+            );
             with_partition(shard, id, |partition| match is_taken(code) {
                 Some(taken) => partition.proposal_answered(taken),
                 None => partition.proposal_unanswered(),

@@ -144,7 +144,10 @@ async fn may_cut(shared: &Shared, due: &[PartitionRef]) -> bool {
 
 async fn checkpoints_written(shared: &Shared) {
     while let Err(error) = shared.write_checkpoints().await {
-        tracing::warn!(%error, "replication waits for the checkpoints of logs");
+        tracing::warn!(
+            %error,
+            "cannot write log checkpoints; replication is paused until they are written"
+        );
         shared.world.clock.sleep(CHECKPOINT_PAUSE).await;
     }
 }

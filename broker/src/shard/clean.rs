@@ -112,7 +112,7 @@ impl Shard {
         };
         self.shared.metrics.compaction.failures.one();
         if is_news {
-            tracing::warn!(partition = %partition.name(), %error, "a log is not compacted");
+            tracing::warn!(partition = %partition.name(), %error, "log compaction failed");
         }
     }
 }

@@ -107,7 +107,10 @@ impl Shard {
     fn configure(self: &Rc<Self>, partition: &PartitionRef, settings: Option<Settings>) {
         let Some(settings) = settings else {
             // The controller has moved the replica: others have what is committed.
-            tracing::info!(partition = %partition.borrow().name(), "moved away from this broker");
+            tracing::info!(
+                partition = %partition.borrow().name(),
+                "replica was reassigned away from this broker"
+            );
             let id = partition.borrow().id;
             self.delete(id, &Missing::NotLeader);
             return;
@@ -156,7 +159,7 @@ impl Shard {
                     shard.open_if_followed(id);
                 });
             }
-            Err(missing) => tracing::error!(?id, %missing, "a partition cannot be followed"),
+            Err(missing) => tracing::error!(?id, %missing, "cannot start replicating a partition"),
         }
     }
 

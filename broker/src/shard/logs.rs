@@ -156,7 +156,7 @@ impl Shard {
                 if let Some(cut) = &recovered.truncated {
                     tracing::warn!(
                         partition = %name, end = cut.end, bytes = cut.bytes, problem = cut.problem,
-                        "cut a torn tail off the log"
+                        "truncated an incomplete write at the end of the log"
                     );
                     if self.shared.log_dir.is_same_boot() {
                         self.shortened.borrow_mut().push(id);
@@ -165,7 +165,7 @@ impl Shard {
                 if recovered.missing > 0 {
                     tracing::warn!(
                         partition = %name, end = log.state().end(), missing = recovered.missing,
-                        "records that were committed are not on this disk any more: they are lost unless \
+                        "committed records are missing from this disk; they are lost unless \
                          another replica has them"
                     );
                 }
@@ -189,7 +189,11 @@ impl Shard {
                 self.settle_in(&partition);
             }
             Err((error, is_damaged)) => {
-                tracing::error!(partition = %name, %error, "the partition stays offline");
+                tracing::error!(
+                    partition = %name,
+                    %error,
+                    "cannot open the log; the partition is offline on this broker"
+                );
                 let checkpoint = self.shared.log_dir.remembered(&name);
                 let found = FoundPartition { partition: name, topic_id: Some(id.topic) };
                 let offline = Offline { why: error, is_damaged, found, checkpoint };
@@ -283,11 +287,11 @@ impl Shard {
         let (log_dir, name) = (shared.log_dir.clone(), found.partition.clone());
         let work = move || log_dir.set_aside(&found);
         match blocking(&*shared.world.tasks, Pool::Files, work).await {
-            Ok(path) => tracing::warn!(path = %path.display(), "set a damaged log aside"),
+            Ok(path) => tracing::warn!(path = %path.display(), "moved a corrupt log aside"),
             // There is nothing in the way of another one.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::error!(partition = %name, %error, "cannot set a log aside");
+                tracing::error!(partition = %name, %error, "cannot move a corrupt log aside");
                 return;
             }
         }
@@ -380,7 +384,11 @@ pub(super) async fn settled(shared: &Shared, name: &TopicPartition) -> bool {
     let mut is_told = false;
     while let Err(error) = shared.write_checkpoints().await {
         if !std::mem::replace(&mut is_told, true) {
-            tracing::warn!(partition = %name, %error, "old files stay until there is a checkpoint");
+            tracing::warn!(
+                partition = %name,
+                %error,
+                "cannot write checkpoints; deletion of old segments is delayed"
+            );
         }
         if shared.is_stopping() {
             return false;

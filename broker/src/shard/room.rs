@@ -29,11 +29,15 @@ impl Shard {
                 tracing::warn!(
                     used,
                     limit,
-                    "the disk is almost full: only internal topics are copied from other brokers; \
+                    "the disk is almost full: replicating only internal topics to this broker; \
                      hint: lower retention, or raise the Cluster's storage.size"
                 );
             } else {
-                tracing::info!(used, limit, "there is room again: all topics are copied");
+                tracing::info!(
+                    used,
+                    limit,
+                    "disk space is available again; replicating all topics"
+                );
             }
         }
         saves_room

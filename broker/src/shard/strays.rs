@@ -52,10 +52,10 @@ fn set_aside(log_dir: &LogDir, found: &FoundPartition) {
     match log_dir.set_aside(found) {
         Ok(path) => tracing::warn!(
             path = %path.display(),
-            "set a folder aside that is of no replica here: it is removed after a week"
+            "moved a stray partition directory aside; it will be deleted after a week"
         ),
         Err(error) => {
-            tracing::error!(%partition, %error, "cannot set a stray folder aside");
+            tracing::error!(%partition, %error, "cannot move a stray partition directory aside");
         }
     }
 }
@@ -78,6 +78,9 @@ pub(super) async fn look(shared: &Shared) {
     let strays = blocking(&*shared.world.tasks, Pool::Files, work).await;
     shared.storage.count_aside(strays.bytes);
     for path in strays.removed {
-        tracing::info!(path = %path.display(), "removed a folder that was set aside a week ago");
+        tracing::info!(
+            path = %path.display(),
+            "deleted a partition directory that was moved aside a week ago"
+        );
     }
 }

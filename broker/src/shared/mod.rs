@@ -496,6 +496,6 @@ impl Shared {
 pub(crate) enum NoProducerId {
     #[error(transparent)]
     Unasked(#[from] AskError),
-    #[error("the controller refuses with error {0}")]
+    #[error("the controller returned error {0}")]
     Refused(i16),
 }

@@ -79,7 +79,7 @@ fn resolved(state: &State, topic: &Topic) -> TopicConfig {
     }
     // Overrides were checked when they were set; a newer version may have taken one that this one does not.
     state.settings.topic(&overrides).unwrap_or_else(|error| {
-        tracing::error!(topic = %topic.name, %error, "a setting of the topic is ignored");
+        tracing::error!(topic = %topic.name, %error, "ignoring an invalid topic setting");
         state.settings.topic_as_known(&overrides)
     })
 }

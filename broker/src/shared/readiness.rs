@@ -56,7 +56,7 @@ impl Seen {
     fn step(&mut self, now: Duration, found: Option<Result<(), String>>) -> Result<(), String> {
         let told = match found {
             None => {
-                let unknown = || Err("no controller has answered yet".to_owned());
+                let unknown = || Err("no response from a controller yet".to_owned());
                 return self.told.clone().unwrap_or_else(unknown);
             }
             Some(Ok(())) => {
@@ -74,7 +74,7 @@ impl Seen {
 /// What the quorum says of this broker.
 fn whole(shared: &Shared) -> Result<(), String> {
     if !shared.membership.standing().borrow().is_unfenced {
-        return Err("fenced: the controller has not let this broker in".to_owned());
+        return Err("fenced: waiting for the controller to unfence this broker".to_owned());
     }
     let state = shared.state();
     let controller = state.controller();
@@ -85,7 +85,7 @@ fn whole(shared: &Shared) -> Result<(), String> {
     }
     match behind(&state.image, shared.node) {
         (0, _) => Ok(()),
-        (count, first) => Err(format!("not in sync: {count} partitions, as {first}")),
+        (count, first) => Err(format!("not in sync: {count} partition(s), including {first}")),
     }
 }
 

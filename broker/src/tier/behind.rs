@@ -40,7 +40,8 @@ pub(crate) fn begin_behind(shard: &Rc<Shard>, partition: &PartitionRef) {
                 Ok(()) if !partition.borrow().lacks_tier() => continue,
                 Err(error) if !std::mem::replace(&mut is_told, true) => tracing::warn!(
                     partition = %partition.borrow().name(), %error,
-                    "this replica waits for the bucket: it may lack what is nowhere else"
+                    "replica is waiting for remote storage, which may have the only copy of \
+                     records it lacks"
                 ),
                 Ok(()) | Err(_) => {}
             }

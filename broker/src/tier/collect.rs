@@ -60,7 +60,7 @@ pub(crate) async fn collect(shared: Arc<Shared>) {
             continue;
         }
         if let Err(error) = claimed {
-            tracing::debug!(%error, "the bucket is not ours to use now");
+            tracing::debug!(%error, "cannot confirm ownership of the bucket");
             continue;
         }
         let now = shared.now().tick;
@@ -71,7 +71,10 @@ pub(crate) async fn collect(shared: Arc<Shared>) {
         });
         memory.follow(shared.state(), now, shared.tiers.grace);
         if let Err(error) = memory.collect(&shared, now).await {
-            tracing::debug!(%error, "what is left of deleted topics stays in the bucket for now");
+            tracing::debug!(
+                %error,
+                "cannot remove objects of deleted topics from the bucket; will retry"
+            );
         }
     }
 }
@@ -103,7 +106,12 @@ impl Memory {
             // If that cannot be noted now, there is nothing to do the next time.
             let forgotten =
                 shared.control.decide(move |controller| controller.forget_remnant(id)).await;
-            tracing::info!(topic_id = %id, count, noted = forgotten.is_ok(), "removed a deleted topic from the bucket");
+            tracing::info!(
+                topic_id = %id,
+                count,
+                noted = forgotten.is_ok(),
+                "removed a deleted topic from the bucket"
+            );
         }
         if now >= self.lists_at {
             tiers.collect_now(shared).await?;
@@ -144,14 +152,18 @@ impl Tiers {
             let count = self.remove_topic(shared, id, is_ours).await?;
             removed += count;
             if count > 0 {
-                tracing::info!(topic_id = %id, count, "removed what was left of a deleted topic from the bucket");
+                tracing::info!(
+                    topic_id = %id,
+                    count,
+                    "removed leftover objects of a deleted topic from the bucket"
+                );
             }
             let left = self.requests.list(prefix).next().await?.unwrap_or_default();
             if !left.iter().all(|key| is_young(self, key)) {
                 tracing::warn!(
                     topic_id = %id,
-                    "the bucket has objects of a topic that is not known: they stay; hint: remove all that begins \
-                     with the topic's id if you do not miss it"
+                    "the bucket has objects of an unknown topic; keeping them; hint: if you do \
+                     not need them, delete all objects under the topic id prefix"
                 );
             }
         }
@@ -183,7 +195,7 @@ impl Tiers {
     async fn end_uploads(&self, id: TopicId, age: Duration) {
         let before_ms = self.clock.wall_ms().saturating_sub(millis(age));
         if let Err(error) = self.requests.abort_uploads(topic_prefix(id), before_ms).await {
-            tracing::debug!(topic_id = %id, %error, "parts of segments stay in the bucket");
+            tracing::debug!(topic_id = %id, %error, "cannot abort incomplete multipart uploads");
         }
     }
 }

@@ -21,10 +21,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Uncommitted {
     /// The controller says no: somebody else leads, or has changed it.
-    #[error("the controller refuses the new pointer: {why} ({})", code.name())]
+    #[error("the controller rejected the manifest commit: {why} ({})", code.name())]
     Refused { code: ErrorCode, why: String },
     /// It may be changed yet. What the metadata say counts.
-    #[error("the controller has not answered whether the new pointer counts")]
+    #[error("no response from the controller; the manifest may or may not be committed")]
     Doubtful,
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn commit(
                     return Err(Uncommitted::Refused { code, why });
                 }
             },
-            Err(error) => tracing::debug!(%error, "the pointer cannot be changed yet"),
+            Err(error) => tracing::debug!(%error, "manifest commit failed; retrying"),
         }
         if clock.tick() >= deadline {
             return Err(Uncommitted::Doubtful);

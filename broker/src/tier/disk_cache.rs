@@ -164,8 +164,8 @@ impl DiskCache {
     fn give_up(&self, why: &str) {
         let path = self.dir.join(FILE);
         let why = format!(
-            "what was read of the bucket is not kept in {}: {why}; hint: give the volume more room, or set \
-             klamm.tier.cache.bytes to less",
+            "the remote read cache {} is disabled: {why}; hint: expand the volume, or lower \
+             klamm.tier.cache.bytes",
             path.display()
         );
         tracing::warn!("{why}");
@@ -237,7 +237,7 @@ mod tests {
             world.clock.sleep(2 * LOOK).await;
             assert!(kept().is_empty() && !world.disk.exists(&dir.join(FILE)));
             let trouble = cache.trouble().unwrap();
-            assert!(trouble.contains("almost full; hint: give the volume more room"), "{trouble}");
+            assert!(trouble.contains("almost full; hint: expand the volume"), "{trouble}");
 
             world.disk.remove_file(&dir.join("log")).unwrap();
             cache.put(key(4), &part(4));

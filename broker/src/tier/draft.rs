@@ -35,11 +35,11 @@ pub(super) enum Undone {
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Unread(#[from] Unread),
-    #[error("a segment cannot be copied: {0}")]
+    #[error("cannot read a segment for upload: {0}")]
     Segment(#[from] ReadError),
-    #[error("an object is not what the manifest says: {0}")]
+    #[error("an object does not match the manifest: {0}")]
     Damaged(#[from] DecodeTierError),
-    #[error("what is in the bucket cannot be compacted: {0}")]
+    #[error("cannot compact remote segments: {0}")]
     Uncompacted(#[from] CompactError),
     #[error(transparent)]
     Uncommitted(#[from] Uncommitted),
@@ -47,8 +47,9 @@ pub(super) enum Undone {
     LevelTooLow(#[from] LevelTooLow),
     /// What is missing must not be left out of the bucket for ever.
     #[error(
-        "offsets {} to {} are neither on this disk nor in the bucket; hint: if another replica has them, let \
-         that one lead; to go on without them, delete the records before offset {}",
+        "offsets {} to {} are neither on this disk nor in the bucket; hint: if another replica \
+         has them, make it the leader; to continue without them, delete the records before offset \
+         {}",
         .0.start, .0.end, .0.end
     )]
     Hole(Range<Offset>),
@@ -214,7 +215,7 @@ impl<'a> Draft<'a> {
         };
         if !self.manifest.is_first_chunk_due(self.start, *here_alone, config, now_ms) {
             let (from, to) = (chunk.base, chunk.end - 1);
-            let why = format!("{lost}, which tells where offsets {from} to {to} are");
+            let why = format!("{lost}, which lists the segments for offsets {from} to {to}");
             return Err(BucketError::NotFound(why));
         }
         // Who lists the bucket finds what it has named.
@@ -376,7 +377,10 @@ mod tests {
             };
             let (kept, start) = expire(now_ms).await;
             let why = kept.expect_err("some are young");
-            assert!(why.ends_with("tells where offsets 0 to 1023 are") && start == 0, "{why}");
+            assert!(
+                why.ends_with("lists the segments for offsets 0 to 1023") && start == 0,
+                "{why}"
+            );
             assert_eq!(expire(now_ms - 2000).await, (Ok(()), 1025));
         });
     }

@@ -125,8 +125,8 @@ impl Tiers {
             self.figures.damaged.one();
             tracing::error!(
                 object,
-                "records cannot be read: an object in the bucket is missing or damaged; hint: restore it \
-                 from a version or a copy of the bucket"
+                "cannot read records: an object in the bucket is missing or damaged; hint: \
+                 restore it from an object version or a backup of the bucket"
             );
         }
     }
@@ -159,7 +159,7 @@ mod tests {
             let error = Unread::Bucket(tiers.get(&other, Some(0..8)).await.unwrap_err());
             assert_eq!(
                 error.to_string(),
-                format!("the bucket does not give it: no object: {name} ends before 8")
+                format!("remote segment read failed: no object: {name} ends before 8")
             );
             (0..3).for_each(|_| tiers.missed(&error));
             assert_eq!(tiers.figures.damaged.get(), 1);

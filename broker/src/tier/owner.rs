@@ -72,21 +72,22 @@ impl Owner {
     fn standing_of(&self, found: Option<&Self>) -> Standing {
         match found {
             None => Standing::Others(format!(
-                "the object {KEY} in the bucket cannot be read; hint: a newer klamm may have written it, \
-                 or somebody else"
+                "the object {KEY} in the bucket cannot be read; hint: it may have been written by \
+                 a newer version of klamm or by another program"
             )),
             Some(found) if found.cluster_id != self.cluster_id => Standing::Others(format!(
-                "the bucket belongs to cluster {}; hint: give this one another bucket or prefix; if that \
-                 cluster is gone for good, remove the object {KEY}, and what it has left",
+                "the bucket belongs to cluster {}; hint: use a different bucket or prefix; if \
+                 that cluster no longer exists, remove the object {KEY} and that cluster's other \
+                 objects",
                 found.cluster_id
             )),
             Some(found) if found.life == self.life => Standing::Ours,
             Some(found) if found.life.number < self.life.number => Standing::Earlier,
             Some(found) => Standing::Others(format!(
-                "this cluster was recovered, restored or formed anew elsewhere, and the bucket is that \
-                 one's (life {} there, {} here); hint: stop one of the two; for these brokers to have the \
-                 bucket, remove the object {KEY}; for them to go on with what is there, start them with \
-                 empty disks and klamm.tier.restore=true",
+                "this cluster was recovered, restored or recreated elsewhere, and that instance \
+                 owns the bucket (incarnation {} there, {} here); hint: stop one of the two; to \
+                 give these brokers the bucket, remove the object {KEY}; to continue from the \
+                 bucket's data, start them with empty disks and klamm.tier.restore=true",
                 found.life.number, self.life.number
             )),
         }
@@ -130,7 +131,7 @@ impl Tiers {
     pub(super) async fn claim(&self, shared: &Shared) -> Result<Owner, BucketError> {
         let life = shared.state().image.life();
         let life = life.ok_or_else(|| {
-            BucketError::Unavailable("the cluster has not begun to use its bucket yet".to_owned())
+            BucketError::Unavailable("the cluster has not claimed its bucket yet".to_owned())
         })?;
         self.claim_for(shared, life).await
     }
@@ -169,10 +170,10 @@ impl Tiers {
         match self.requests.put(KEY.to_owned(), owner, Condition::Absent).await {
             Err(BucketError::Conflict(_)) => Ok(()),
             Ok(()) => Err(BucketError::Refused(format!(
-                "the store passes over the conditions of writes, so the former cluster would not \
-                 find out that its bucket has another owner; hint: make sure that none of its \
-                 brokers will ever run again, and say so with klamm.tier.takeover={}; or have a \
-                 look with klamm.tier.restore=read-only",
+                "the object store ignores conditional writes, so the previous cluster would not \
+                 detect that the bucket has a new owner; hint: make sure that its brokers never \
+                 run again and confirm with klamm.tier.takeover={}, or inspect the data with \
+                 klamm.tier.restore=read-only",
                 life.id
             ))),
             Err(error) => Err(error),
@@ -182,7 +183,7 @@ impl Tiers {
     async fn claim_for(&self, shared: &Shared, life: Life) -> Result<Owner, BucketError> {
         let claimed = self.try_claim(shared, life).await?;
         if let Some(why) = self.hold_back(claimed.as_ref().err().cloned()) {
-            tracing::error!(why, "nothing is copied to the bucket, and nothing removed from it");
+            tracing::error!(why, "uploads to and deletions from the bucket are suspended");
         }
         claimed.map_err(BucketError::Refused)
     }
@@ -214,7 +215,7 @@ impl Tiers {
                 Err(error) => return Err(error),
             }
         }
-        Err(BucketError::Unavailable(format!("the object {KEY} changes all the time")))
+        Err(BucketError::Unavailable(format!("repeated write conflicts on the object {KEY}")))
     }
 }
 

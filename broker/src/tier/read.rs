@@ -40,11 +40,11 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unread {
     /// Ask again when it is here.
-    #[error("it is on its way from the bucket")]
+    #[error("remote segment read is in progress")]
     Loading(Arc<Load>),
-    #[error("the bucket does not give it: {0}")]
+    #[error("remote segment read failed: {0}")]
     Bucket(#[from] BucketError),
-    #[error("the bucket takes longer than {} s", PATIENCE.as_secs())]
+    #[error("remote segment read timed out after {} s", PATIENCE.as_secs())]
     Late,
     #[error(transparent)]
     Segment(#[from] ReadError),

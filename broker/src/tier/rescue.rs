@@ -51,7 +51,7 @@ impl Tiers {
             if agrees && self.has_all(id, &manifest, missing).await? {
                 tracing::warn!(
                     topic_id = %id.topic, partition = id.index, from = missing.start, to = missing.end,
-                    "found in the bucket what the quorum did not know to be there"
+                    "recovered remote segments that were missing from the cluster metadata"
                 );
                 return Ok(Some(Manifest::clone(&manifest)));
             }
@@ -78,13 +78,13 @@ impl Tiers {
                 let missing = self.add_unnamed(id, &mut manifest, lost.end, epochs).await?;
                 tracing::warn!(
                     topic_id = %id.topic, partition = id.index, from = known.end, to = lost.end,
-                    "a manifest was missing from the bucket, and is made anew"
+                    "rebuilt a manifest that was missing from the bucket"
                 );
                 for gap in missing.iter().filter(|gap| gap.end > lost.start) {
                     self.figures.damaged.one();
                     tracing::error!(
                         topic_id = %id.topic, partition = id.index, from = gap.start, to = gap.end,
-                        "records are missing from the bucket for good: readers go on behind them"
+                        "records are permanently missing from the bucket; consumers will skip them"
                     );
                 }
                 return Ok(Some(manifest));

@@ -91,7 +91,11 @@ pub(crate) async fn mirror(shared: Arc<Shared>) {
                 told.clear();
             }
             Err(why) => {
-                complain(&shared, &mut told, format!("cannot show what is in the bucket: {why}"));
+                complain(
+                    &shared,
+                    &mut told,
+                    format!("cannot refresh the read-only copy from the bucket: {why}"),
+                );
             }
         }
     }
@@ -118,11 +122,12 @@ fn tell(topic: &RestoredTopic) {
         false => format!("{index}: {} to {}", offsets.start, offsets.end - 1),
     });
     let offsets = offsets.collect::<Vec<_>>().join(", ");
-    tracing::info!(topic = %name, offsets, "a topic is back from the bucket");
+    tracing::info!(topic = %name, offsets, "restored a topic from the bucket");
     if *replicas_missing > 0 {
         tracing::warn!(
             topic = %name, replicas_missing,
-            "there are fewer brokers than its partitions had replicas; hint: `klamm topic set-replicas` gives it more"
+            "too few brokers to restore the topic's replication factor; hint: add brokers, then \
+             run `klamm topic set-replicas`"
         );
     }
 }
@@ -155,8 +160,9 @@ impl Tiers {
         if missing > 0 && is_patient {
             let minutes = PATIENCE.as_secs() / 60;
             return Err(format!(
-                "for as many replicas as there were, {missing} more brokers are needed; hint: start \
-                 them; {minutes} minutes after its start it goes on with fewer"
+                "{missing} more brokers are needed for the original replication factor; hint: \
+                 start them, or the restore continues with fewer replicas {minutes} minutes after \
+                 startup"
             ));
         }
         let life = self.take_over(shared, before.life()).await;

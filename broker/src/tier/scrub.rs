@@ -46,7 +46,8 @@ pub(crate) async fn scrub(shard: Rc<Shard>) {
             for partition in shard.open_partitions() {
                 if let Err(error) = look_through(&shard, &partition, is_due).await {
                     tracing::debug!(
-                        partition = %partition.borrow().name(), %error, "the bucket is not read through"
+                        partition = %partition.borrow().name(), %error,
+                        "cannot finish verifying remote segments"
                     );
                 }
             }
@@ -78,8 +79,8 @@ async fn look_through(
                 tiers.figures.damaged.one();
                 tracing::error!(
                     partition = %partition.borrow().name(), from = stored.base, to = stored.end, damage,
-                    "a segment in the bucket is damaged; hint: restore the object from a version or a copy \
-                     of the bucket"
+                    "a segment in the bucket is damaged; hint: restore it from an object version \
+                     or a backup of the bucket"
                 );
             }
             let pause = Duration::from_secs(stored.log_bytes / RATE);

@@ -37,7 +37,9 @@ pub(crate) async fn keep_state(shared: Arc<Shared>) {
         }
         match shared.tiers.write_state(&shared, &state).await {
             Ok(()) => kept = Some(state.version),
-            Err(error) => tracing::debug!(%error, "the state is not in the bucket yet"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot upload the cluster metadata snapshot; will retry")
+            }
         }
     }
 }
@@ -46,7 +48,7 @@ pub(crate) async fn keep_state(shared: Arc<Shared>) {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Unusable {
     /// The one before may be whole.
-    #[error("it is damaged")]
+    #[error("the metadata snapshot is corrupt")]
     Damaged,
     /// Somebody has to do something.
     #[error("{0}")]
@@ -89,7 +91,7 @@ impl Tiers {
             let snapshot = match decode(&shared.cluster_id, &object.bytes) {
                 Ok(snapshot) => snapshot,
                 Err(Unusable::Damaged) => {
-                    tracing::warn!(key, "a state of the cluster in its bucket is damaged");
+                    tracing::warn!(key, "a cluster metadata snapshot in the bucket is corrupt");
                     continue;
                 }
                 Err(Unusable::Refused(why)) => return Err(format!("{key}: {why}")),
@@ -98,8 +100,8 @@ impl Tiers {
             state.restore(snapshot, shared.node).map_err(|error| format!("{key}: {error}"))?;
             return Ok(state);
         }
-        let why = "its bucket has no state of a cluster; hint: is the prefix in klamm.tier.bucket right? \
-                   A new cluster begins without klamm.tier.restore";
+        let why = "the bucket has no cluster metadata snapshot; hint: check the prefix in \
+                   klamm.tier.bucket, or unset klamm.tier.restore to create a new cluster";
         Err(why.to_owned())
     }
 }
@@ -117,13 +119,16 @@ fn decode(cluster_id: &str, object: &Bytes) -> Result<Bytes, Unusable> {
     let (format, rest) = head.split_once('\n').ok_or(Unusable::Damaged)?;
     let value = |key: &str| rest.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     if format != "klamm-state 1" {
-        let why = "its format is not known; hint: run the klamm that wrote it, or a newer one";
+        let why =
+            "unknown snapshot format; hint: use the version of klamm that wrote it, or a newer one";
         return Err(Unusable::Refused(why.to_owned()));
     }
     let whose = value("clusterId").unwrap_or_default();
     if whose != cluster_id {
-        let why =
-            format!("it is of cluster {whose}; hint: this one has klamm.cluster.id={cluster_id}");
+        let why = format!(
+            "the snapshot belongs to cluster {whose}; hint: this cluster has \
+                 klamm.cluster.id={cluster_id}"
+        );
         return Err(Unusable::Refused(why));
     }
     let snapshot = object.slice(end + 2..);
@@ -140,10 +145,10 @@ mod tests {
         let object = encode("me", b"\n\nrecords");
         assert_eq!(decode("me", &object).as_deref(), Ok(&b"\n\nrecords"[..]));
         let whose = decode("you", &object).unwrap_err().to_string();
-        assert!(whose.starts_with("it is of cluster me; hint"), "{whose}");
+        assert!(whose.starts_with("the snapshot belongs to cluster me; hint"), "{whose}");
         let newer = Bytes::from_static(b"klamm-state 2\nclusterId=me\n\n");
         let newer = decode("me", &newer).unwrap_err().to_string();
-        assert!(newer.starts_with("its format is not known; hint"), "{newer}");
+        assert!(newer.starts_with("unknown snapshot format; hint"), "{newer}");
         let mut rotten = object.to_vec();
         *rotten.last_mut().unwrap() ^= 1;
         for damaged in [rotten.into(), object.slice(..9), Bytes::from_static(b"\n\n")] {

@@ -217,7 +217,11 @@ impl Tending {
             }
             if diary.failed(now, grace, &error) && !is_told {
                 let name = partition.name();
-                tracing::warn!(partition = %name, error, "old segments of a partition stay where they are");
+                tracing::warn!(
+                    partition = %name,
+                    error,
+                    "cannot upload or expire the partition's segments; will retry"
+                );
             }
         });
     }
@@ -234,7 +238,7 @@ impl Tending {
         tiers.claim(shared).await?;
         let mut draft = Draft::open(tiers, facts).await?;
         if expires && let Err(error) = draft.collect().await {
-            tracing::debug!(%error, "what manifests have done without stays in the bucket for now");
+            tracing::debug!(%error, "cannot delete obsolete objects from the bucket; will retry");
         }
         if expires && let Err(error) = draft.expire().await {
             tiers.missed(&Unread::Bucket(error));
@@ -280,7 +284,8 @@ impl Tending {
     fn uncompacted(&self, partition: &PartitionRef, error: &Undone) {
         let (partition, shared) = (partition.borrow(), &self.shard.shared);
         tracing::warn!(
-            partition = %partition.name(), %error, "what is in the bucket stays as it is for now"
+            partition = %partition.name(), %error,
+            "cannot compact remote segments; will retry"
         );
         let (now, grace) = (shared.now().tick, shared.tiers.grace + LOOK);
         self.with_diary(partition.id, |diary| diary.left_something(now, grace));
@@ -291,13 +296,21 @@ impl Tending {
         let pause = match &swept {
             Ok((count, wait)) => {
                 if *count > 0 {
-                    tracing::info!(partition = %partition.name(), count, "removed objects that nothing names");
+                    tracing::info!(
+                        partition = %partition.name(),
+                        count,
+                        "deleted orphaned objects"
+                    );
                 }
                 let more = shared.tiers.grace / SWEEPS_PER_GRACE;
                 wait.map_or(SWEEP_EVERY, |wait| SWEEP_EVERY.min(wait + more))
             }
             Err(error) => {
-                tracing::debug!(partition = %partition.name(), error, "objects that nothing names stay");
+                tracing::debug!(
+                    partition = %partition.name(),
+                    error,
+                    "cannot delete orphaned objects"
+                );
                 shared.tiers.grace
             }
         };

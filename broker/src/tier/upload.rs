@@ -83,7 +83,7 @@ impl Tiers {
 /// Ends an upload that has failed. The next try begins anew, and what this one has sent would take room for a day.
 async fn give_up(clock: &dyn Clock, upload: &mut dyn Upload) {
     if let Err(error) = in_time(clock, 0, upload.abort()).await {
-        tracing::debug!(%error, "parts of a segment stay in the bucket for now");
+        tracing::debug!(%error, "cannot abort a multipart upload");
     }
 }
 
@@ -103,7 +103,7 @@ async fn send_part(
         left -= 1;
         match in_time(clock, part.len() as u64, sent).await {
             Err(BucketError::Unavailable(why)) if left > 0 => {
-                tracing::debug!(why, "a part of a segment is sent again");
+                tracing::debug!(why, "retrying the upload of a segment part");
                 clock.sleep(pause).await;
                 pause *= 2;
             }

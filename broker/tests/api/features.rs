@@ -71,7 +71,7 @@ fn levels_that_cannot_be_had_are_refused_with_words() {
                 (vec![asked(NAME, 1, UPGRADE)], "only allows an upgrade"),
                 (vec![asked(NAME, NEWEST + 1, UPGRADE)], "supports levels 1 to 3"),
                 (vec![asked(NAME, 0, UNSAFE)], "supports levels 1 to 3"),
-                (vec![asked(NAME, 1, 7)], "no upgrade type 7"),
+                (vec![asked(NAME, 1, 7)], "unknown upgrade type 7"),
                 (vec![asked(NAME, 1, SAFE), asked("group.version", 1, UPGRADE)], "unknown feature"),
             ] {
                 let answer = update(peer, refused, version).await;

@@ -137,7 +137,7 @@ fn a_broker_whose_metadata_cannot_be_written_ends_and_says_why() {
         let ended = |cluster: &Cluster| cluster.failure(failed).is_some();
         cluster.within(Duration::from_secs(2), "it ends", ended).await;
         let why = cluster.failure(failed).expect("it ended");
-        assert!(why.contains("takes part in the metadata quorum no more"), "{why}");
+        assert!(why.contains("stopped participating in the metadata quorum"), "{why}");
         // Whoever starts it again has it back.
         cluster.start(failed);
         cluster.settle().await;

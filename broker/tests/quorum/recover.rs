@@ -136,7 +136,7 @@ fn whoever_knows_more_of_the_old_history_starts_over() {
         cluster.within(Duration::from_secs(5), "both end", both_end).await;
         let why = cluster.start_failure(2).expect("it has ended");
         assert!(
-            why.contains("the quorum was recovered") && why.contains("hint: start it"),
+            why.contains("the quorum was recovered") && why.contains("hint: restart this node"),
             "{why}"
         );
         [2, 3].into_iter().for_each(|id| cluster.start(id));
@@ -185,7 +185,7 @@ fn a_recovery_that_was_cut_off_keeps_the_broker_from_starting_until_it_is_done()
         let ended = |cluster: &Cluster| cluster.start_failure(1).is_some();
         cluster.within(Duration::from_secs(1), "it does not start", ended).await;
         let why = cluster.start_failure(1).expect("it has ended");
-        assert!(why.contains("hint: `klamm cluster recover --data-dir /data` again"), "{why}");
+        assert!(why.contains("hint: run `klamm cluster recover --data-dir /data` again"), "{why}");
         recover(cluster, 1);
         // Twice is no harm.
         recover(cluster, 1);

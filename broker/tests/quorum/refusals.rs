@@ -127,7 +127,10 @@ fn voters_on_other_nodes_need_one_cluster_id() {
     for voters in ["1@localhost:1,2@localhost:2", "2@localhost:2"] {
         let settings = settings(folder.path(), &[("controller.quorum.voters", voters)]);
         let why = in_real_time(refused(&world, settings));
-        assert!(why.contains("klamm.cluster.id is not set; hint: give all of them"), "{why}");
+        assert!(
+            why.contains("klamm.cluster.id is required when controller.quorum.voters"),
+            "{why}"
+        );
     }
 }
 

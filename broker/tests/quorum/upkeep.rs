@@ -263,7 +263,7 @@ fn what_is_in_the_way_of_a_drain_is_told() {
         let stuck =
             until(cluster, (leader, victim), "it leads nothing", |it| it.leaders == 0).await;
         assert!(!stuck.is_drained && stuck.obstacles.len() == 1, "{stuck:?}");
-        assert!(stuck.obstacles[0].contains("3 partitions, as orders-0"), "{stuck:?}");
+        assert!(stuck.obstacles[0].contains("3 partition(s), including orders-0"), "{stuck:?}");
     });
 }
 

@@ -19,7 +19,7 @@ fn a_cluster_whose_majority_has_lost_its_disks_goes_on_from_the_one_that_is_left
     (1..=3).for_each(|id| all.start_one(id));
     eventually("they say what is to be done", || {
         let said = all.run("cluster status");
-        said.code == 1 && said.err.contains("hint: bring these disks back")
+        said.code == 1 && said.err.contains("hint: reattach the original disks")
     });
     let said = all.run("cluster status").err;
     assert!(said.contains("(nodes 2, 3)") && said.contains("stop node 1"), "{said}");

@@ -69,14 +69,14 @@ impl Directory {
             self.world.clock.sleep(LOCK_PAUSE).await;
         }
         let lock = self.root.join(LOCK);
-        Err(BucketError::Unavailable(format!("{} is held for too long", lock.display())))
+        Err(BucketError::Unavailable(format!("timed out waiting for the lock {}", lock.display())))
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, BucketError> {
         let is_name = |part: &str| !part.is_empty() && !part.starts_with('.');
         match key.split('/').all(is_name) {
             true => Ok(self.root.join(key)),
-            false => Err(BucketError::Refused(format!("{key:?} cannot be a file's name"))),
+            false => Err(BucketError::Refused(format!("{key:?} is not a valid file name"))),
         }
     }
 
@@ -209,7 +209,8 @@ fn failed(error: io::Error) -> BucketError {
     use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
     match error.kind() {
         PermissionDenied | ReadOnlyFilesystem | NotADirectory => BucketError::Refused(format!(
-            "{error}; hint: klamm.tier.bucket has to be a folder of the broker's own user"
+            "{error}; hint: klamm.tier.bucket must be a directory that the broker's user can \
+             write to"
         )),
         _ => BucketError::Unavailable(error.to_string()),
     }

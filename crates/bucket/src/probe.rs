@@ -30,7 +30,8 @@ async fn try_all(bucket: &dyn Bucket, key: &str) -> Result<Abilities, BucketErro
     let part = bucket.get_range(key, 3..7).await?;
     if bucket.get(key).await?.bytes != written || part != written[3..7] {
         return Err(BucketError::Refused(
-            "the bucket gives back something else than was written; hint: see what stands between it and the brokers"
+            "the bucket returned different data than was written; hint: check any proxy between \
+             the brokers and the object store"
                 .to_owned(),
         ));
     }

@@ -36,24 +36,24 @@ macro_rules! error_codes {
 
 error_codes! {
     /// The broker failed in a way it did not expect.
-    UnknownServerError = -1, "UNKNOWN_SERVER_ERROR", false, "the broker failed in a way it did not expect";
+    UnknownServerError = -1, "UNKNOWN_SERVER_ERROR", false, "unexpected server error";
     /// Success.
     #[default]
     None = 0, "NONE", false, "success";
     /// The offset lies outside the partition's log.
-    OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", false, "the offset lies outside the partition's log";
+    OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", false, "the offset is out of range for the partition";
     /// A batch is damaged: its checksum, size or shape is wrong.
-    CorruptMessage = 2, "CORRUPT_MESSAGE", true, "a batch is damaged: its checksum, size or shape is wrong";
+    CorruptMessage = 2, "CORRUPT_MESSAGE", true, "a batch is corrupt: its checksum, size or format is invalid";
     /// This broker has no such topic or partition.
     UnknownTopicOrPartition = 3, "UNKNOWN_TOPIC_OR_PARTITION", true, "this broker has no such topic or partition";
     /// The fetch size makes no sense.
-    InvalidFetchSize = 4, "INVALID_FETCH_SIZE", false, "the fetch size makes no sense";
+    InvalidFetchSize = 4, "INVALID_FETCH_SIZE", false, "the fetch size is invalid";
     /// The partition has no leader right now.
     LeaderNotAvailable = 5, "LEADER_NOT_AVAILABLE", true, "the partition has no leader right now";
     /// This broker is not the leader, or not a replica, of the partition.
     NotLeaderOrFollower = 6, "NOT_LEADER_OR_FOLLOWER", true, "this broker is not the leader, or not a replica, of the partition";
     /// The time for the request ran out.
-    RequestTimedOut = 7, "REQUEST_TIMED_OUT", true, "the time for the request ran out";
+    RequestTimedOut = 7, "REQUEST_TIMED_OUT", true, "the request timed out";
     /// The broker is not available.
     BrokerNotAvailable = 8, "BROKER_NOT_AVAILABLE", false, "the broker is not available";
     /// The replica is not available.
@@ -63,13 +63,13 @@ error_codes! {
     /// The request comes from an older controller.
     StaleControllerEpoch = 11, "STALE_CONTROLLER_EPOCH", false, "the request comes from an older controller";
     /// The note kept with an offset is too long.
-    OffsetMetadataTooLarge = 12, "OFFSET_METADATA_TOO_LARGE", false, "the note kept with an offset is too long";
+    OffsetMetadataTooLarge = 12, "OFFSET_METADATA_TOO_LARGE", false, "the offset metadata is too large";
     /// The connection broke before the answer came.
-    NetworkException = 13, "NETWORK_EXCEPTION", true, "the connection broke before the answer came";
+    NetworkException = 13, "NETWORK_EXCEPTION", true, "the connection closed before a response was received";
     /// The coordinator is still loading its state.
     CoordinatorLoadInProgress = 14, "COORDINATOR_LOAD_IN_PROGRESS", true, "the coordinator is still loading its state";
     /// There is no coordinator right now.
-    CoordinatorNotAvailable = 15, "COORDINATOR_NOT_AVAILABLE", true, "there is no coordinator right now";
+    CoordinatorNotAvailable = 15, "COORDINATOR_NOT_AVAILABLE", true, "the coordinator is not available";
     /// This broker is not the coordinator.
     NotCoordinator = 16, "NOT_COORDINATOR", true, "this broker is not the coordinator";
     /// The topic's name is not allowed, or the topic may not be used this way.
@@ -79,11 +79,11 @@ error_codes! {
     /// Too few replicas are in sync to accept the write.
     NotEnoughReplicas = 19, "NOT_ENOUGH_REPLICAS", true, "too few replicas are in sync to accept the write";
     /// The write was stored, but by too few replicas in sync.
-    NotEnoughReplicasAfterAppend = 20, "NOT_ENOUGH_REPLICAS_AFTER_APPEND", true, "the write was stored, but by too few replicas in sync";
+    NotEnoughReplicasAfterAppend = 20, "NOT_ENOUGH_REPLICAS_AFTER_APPEND", true, "the records were written, but to fewer in-sync replicas than required";
     /// Acks must be -1, 0 or 1.
     InvalidRequiredAcks = 21, "INVALID_REQUIRED_ACKS", false, "acks must be -1, 0 or 1";
     /// The group has moved on to another generation.
-    IllegalGeneration = 22, "ILLEGAL_GENERATION", false, "the group has moved on to another generation";
+    IllegalGeneration = 22, "ILLEGAL_GENERATION", false, "the group generation id is not current";
     /// The member shares no protocol with the group.
     InconsistentGroupProtocol = 23, "INCONSISTENT_GROUP_PROTOCOL", false, "the member shares no protocol with the group";
     /// The group id is not allowed.
@@ -91,7 +91,7 @@ error_codes! {
     /// The group has no such member.
     UnknownMemberId = 25, "UNKNOWN_MEMBER_ID", false, "the group has no such member";
     /// The session timeout lies outside the broker's range.
-    InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", false, "the session timeout lies outside the broker's range";
+    InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", false, "the session timeout is outside the range that the broker allows";
     /// The group is rebalancing: join again.
     RebalanceInProgress = 27, "REBALANCE_IN_PROGRESS", false, "the group is rebalancing: join again";
     /// The offsets to commit are too large to store.
@@ -105,17 +105,17 @@ error_codes! {
     /// A timestamp is too far from the broker's clock.
     InvalidTimestamp = 32, "INVALID_TIMESTAMP", false, "a timestamp is too far from the broker's clock";
     /// The SASL mechanism is not offered here.
-    UnsupportedSaslMechanism = 33, "UNSUPPORTED_SASL_MECHANISM", false, "the SASL mechanism is not offered here";
+    UnsupportedSaslMechanism = 33, "UNSUPPORTED_SASL_MECHANISM", false, "the SASL mechanism is not supported";
     /// SASL steps came in the wrong order.
-    IllegalSaslState = 34, "ILLEGAL_SASL_STATE", false, "SASL steps came in the wrong order";
+    IllegalSaslState = 34, "ILLEGAL_SASL_STATE", false, "the request is not valid in the current SASL state";
     /// This version of the request is not spoken here.
-    UnsupportedVersion = 35, "UNSUPPORTED_VERSION", false, "this version of the request is not spoken here";
+    UnsupportedVersion = 35, "UNSUPPORTED_VERSION", false, "the API version is not supported";
     /// The topic exists already.
-    TopicAlreadyExists = 36, "TOPIC_ALREADY_EXISTS", false, "the topic exists already";
+    TopicAlreadyExists = 36, "TOPIC_ALREADY_EXISTS", false, "the topic already exists";
     /// The number of partitions is not possible.
-    InvalidPartitions = 37, "INVALID_PARTITIONS", false, "the number of partitions is not possible";
+    InvalidPartitions = 37, "INVALID_PARTITIONS", false, "the number of partitions is invalid";
     /// The replication factor is not possible with these brokers.
-    InvalidReplicationFactor = 38, "INVALID_REPLICATION_FACTOR", false, "the replication factor is not possible with these brokers";
+    InvalidReplicationFactor = 38, "INVALID_REPLICATION_FACTOR", false, "the replication factor is below 1 or exceeds the available brokers";
     /// The replica assignment is not valid.
     InvalidReplicaAssignment = 39, "INVALID_REPLICA_ASSIGNMENT", false, "the replica assignment is not valid";
     /// A setting is not valid.
@@ -123,15 +123,15 @@ error_codes! {
     /// This node is not the controller.
     NotController = 41, "NOT_CONTROLLER", true, "this node is not the controller";
     /// The request contradicts itself or cannot be read.
-    InvalidRequest = 42, "INVALID_REQUEST", false, "the request contradicts itself or cannot be read";
+    InvalidRequest = 42, "INVALID_REQUEST", false, "the request is malformed or inconsistent";
     /// The partition's record format does not allow this.
     UnsupportedForMessageFormat = 43, "UNSUPPORTED_FOR_MESSAGE_FORMAT", false, "the partition's record format does not allow this";
     /// A policy forbids this.
     PolicyViolation = 44, "POLICY_VIOLATION", false, "a policy forbids this";
     /// The producer's sequence number skips ahead.
-    OutOfOrderSequenceNumber = 45, "OUT_OF_ORDER_SEQUENCE_NUMBER", false, "the producer's sequence number skips ahead";
+    OutOfOrderSequenceNumber = 45, "OUT_OF_ORDER_SEQUENCE_NUMBER", false, "the producer's sequence number is out of order";
     /// The producer's batch was stored before.
-    DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER", false, "the producer's batch was stored before";
+    DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER", false, "the producer sent a duplicate sequence number";
     /// The producer's epoch is too old.
     InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH", false, "the producer's epoch is too old";
     /// The transaction is not in a state that allows this.
@@ -149,15 +149,15 @@ error_codes! {
     /// Security is not set up on this cluster.
     SecurityDisabled = 54, "SECURITY_DISABLED", false, "security is not set up on this cluster";
     /// Not tried, because something before it failed.
-    OperationNotAttempted = 55, "OPERATION_NOT_ATTEMPTED", false, "not tried, because something before it failed";
+    OperationNotAttempted = 55, "OPERATION_NOT_ATTEMPTED", false, "the operation was not attempted because an earlier one failed";
     /// The disk failed.
-    KafkaStorageError = 56, "KAFKA_STORAGE_ERROR", true, "the disk failed";
+    KafkaStorageError = 56, "KAFKA_STORAGE_ERROR", true, "disk error while accessing the log";
     /// There is no such log directory.
     LogDirNotFound = 57, "LOG_DIR_NOT_FOUND", false, "there is no such log directory";
     /// Authentication failed.
     SaslAuthenticationFailed = 58, "SASL_AUTHENTICATION_FAILED", false, "authentication failed";
     /// The broker knows nothing of this producer id.
-    UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false, "the broker knows nothing of this producer id";
+    UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false, "the producer id is unknown to the broker";
     /// The partition is being reassigned.
     ReassignmentInProgress = 60, "REASSIGNMENT_IN_PROGRESS", false, "the partition is being reassigned";
     /// Delegation tokens are not enabled.
@@ -165,9 +165,9 @@ error_codes! {
     /// There is no such delegation token.
     DelegationTokenNotFound = 62, "DELEGATION_TOKEN_NOT_FOUND", false, "there is no such delegation token";
     /// The delegation token belongs to somebody else.
-    DelegationTokenOwnerMismatch = 63, "DELEGATION_TOKEN_OWNER_MISMATCH", false, "the delegation token belongs to somebody else";
+    DelegationTokenOwnerMismatch = 63, "DELEGATION_TOKEN_OWNER_MISMATCH", false, "the delegation token has a different owner";
     /// Delegation tokens cannot be asked for on this connection.
-    DelegationTokenRequestNotAllowed = 64, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", false, "delegation tokens cannot be asked for on this connection";
+    DelegationTokenRequestNotAllowed = 64, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", false, "delegation token requests are not allowed on this connection";
     /// Use of the delegation token is denied.
     DelegationTokenAuthorizationFailed = 65, "DELEGATION_TOKEN_AUTHORIZATION_FAILED", false, "use of the delegation token is denied";
     /// The delegation token has expired.
@@ -179,13 +179,13 @@ error_codes! {
     /// There is no such group.
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", false, "there is no such group";
     /// The broker has forgotten the fetch session.
-    FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", true, "the broker has forgotten the fetch session";
+    FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", true, "the fetch session was not found";
     /// The fetch session is at another epoch.
-    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", true, "the fetch session is at another epoch";
+    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", true, "the fetch session epoch is invalid";
     /// The leader has no listener of this name.
     ListenerNotFound = 72, "LISTENER_NOT_FOUND", true, "the leader has no listener of this name";
     /// Topics may not be deleted here.
-    TopicDeletionDisabled = 73, "TOPIC_DELETION_DISABLED", false, "topics may not be deleted here";
+    TopicDeletionDisabled = 73, "TOPIC_DELETION_DISABLED", false, "topic deletion is disabled";
     /// The leader epoch is older than the broker's.
     FencedLeaderEpoch = 74, "FENCED_LEADER_EPOCH", true, "the leader epoch is older than the broker's";
     /// The leader epoch is newer than the broker's.
@@ -193,11 +193,11 @@ error_codes! {
     /// The client cannot read the partition's compression.
     UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE", false, "the client cannot read the partition's compression";
     /// The broker has registered anew since.
-    StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", false, "the broker has registered anew since";
+    StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", false, "the broker epoch is stale";
     /// The new leader does not know its high watermark yet.
     OffsetNotAvailable = 78, "OFFSET_NOT_AVAILABLE", true, "the new leader does not know its high watermark yet";
     /// Join again with the member id that this answer holds.
-    MemberIdRequired = 79, "MEMBER_ID_REQUIRED", false, "join again with the member id that this answer holds";
+    MemberIdRequired = 79, "MEMBER_ID_REQUIRED", false, "rejoin the group with the member id in this response";
     /// The preferred leader is not available.
     PreferredLeaderNotAvailable = 80, "PREFERRED_LEADER_NOT_AVAILABLE", true, "the preferred leader is not available";
     /// The group is full.
@@ -205,25 +205,25 @@ error_codes! {
     /// Another client has taken over this group instance id.
     FencedInstanceId = 82, "FENCED_INSTANCE_ID", false, "another client has taken over this group instance id";
     /// No replica may become the leader.
-    EligibleLeadersNotAvailable = 83, "ELIGIBLE_LEADERS_NOT_AVAILABLE", true, "no replica may become the leader";
+    EligibleLeadersNotAvailable = 83, "ELIGIBLE_LEADERS_NOT_AVAILABLE", true, "no eligible leader is available";
     /// The partition has the wanted leader already.
-    ElectionNotNeeded = 84, "ELECTION_NOT_NEEDED", true, "the partition has the wanted leader already";
+    ElectionNotNeeded = 84, "ELECTION_NOT_NEEDED", true, "leader election is not needed for the partition";
     /// The partition is not being reassigned.
     NoReassignmentInProgress = 85, "NO_REASSIGNMENT_IN_PROGRESS", false, "the partition is not being reassigned";
     /// The group still reads the topic.
-    GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false, "the group still reads the topic";
+    GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false, "the group is still subscribed to the topic";
     /// A record is not valid.
     InvalidRecord = 87, "INVALID_RECORD", false, "a record is not valid";
     /// An open transaction still holds offsets of the group.
-    UnstableOffsetCommit = 88, "UNSTABLE_OFFSET_COMMIT", true, "an open transaction still holds offsets of the group";
+    UnstableOffsetCommit = 88, "UNSTABLE_OFFSET_COMMIT", true, "an open transaction has pending offset commits for the group";
     /// A quota is used up.
-    ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED", true, "a quota is used up";
+    ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED", true, "the throttling quota was exceeded";
     /// A newer producer has taken over the transactional id.
     ProducerFenced = 90, "PRODUCER_FENCED", false, "a newer producer has taken over the transactional id";
     /// What the request names does not exist.
-    ResourceNotFound = 91, "RESOURCE_NOT_FOUND", false, "what the request names does not exist";
+    ResourceNotFound = 91, "RESOURCE_NOT_FOUND", false, "the requested resource does not exist";
     /// The request names the same thing twice.
-    DuplicateResource = 92, "DUPLICATE_RESOURCE", false, "the request names the same thing twice";
+    DuplicateResource = 92, "DUPLICATE_RESOURCE", false, "duplicate resource in the request";
     /// The credential does not meet the rules.
     UnacceptableCredential = 93, "UNACCEPTABLE_CREDENTIAL", false, "the credential does not meet the rules";
     /// Sender or receiver is not a voter.
@@ -245,17 +245,17 @@ error_codes! {
     /// The broker id is not registered.
     BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED", false, "the broker id is not registered";
     /// The topic has another id here.
-    InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID", true, "the topic has another id here";
+    InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID", true, "the topic id does not match the broker's";
     /// The cluster has another id.
-    InconsistentClusterId = 104, "INCONSISTENT_CLUSTER_ID", false, "the cluster has another id";
+    InconsistentClusterId = 104, "INCONSISTENT_CLUSTER_ID", false, "the cluster id does not match";
     /// There is no such transactional id.
     TransactionalIdNotFound = 105, "TRANSACTIONAL_ID_NOT_FOUND", false, "there is no such transactional id";
     /// The fetch session mixes topic ids and names.
     FetchSessionTopicIdError = 106, "FETCH_SESSION_TOPIC_ID_ERROR", true, "the fetch session mixes topic ids and names";
     /// A replica may not join the in-sync set.
-    IneligibleReplica = 107, "INELIGIBLE_REPLICA", false, "a replica may not join the in-sync set";
+    IneligibleReplica = 107, "INELIGIBLE_REPLICA", false, "a replica is not eligible to join the ISR";
     /// The change is made, and it chose another leader.
-    NewLeaderElected = 108, "NEW_LEADER_ELECTED", false, "the change is made, and it chose another leader";
+    NewLeaderElected = 108, "NEW_LEADER_ELECTED", false, "the partition was updated and a new leader was elected";
     /// The offset is in tiered storage only.
     OffsetMovedToTieredStorage = 109, "OFFSET_MOVED_TO_TIERED_STORAGE", false, "the offset is in tiered storage only";
     /// The member is fenced: give up all partitions and join again.
@@ -263,11 +263,11 @@ error_codes! {
     /// Another member still uses the group instance id.
     UnreleasedInstanceId = 111, "UNRELEASED_INSTANCE_ID", false, "another member still uses the group instance id";
     /// The assignor is not offered here.
-    UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", false, "the assignor is not offered here";
+    UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", false, "the assignor is not supported";
     /// The member's epoch is old: heartbeat, then try again.
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", false, "the member's epoch is old: heartbeat, then try again";
     /// This kind of node does not answer the request.
-    MismatchedEndpointType = 114, "MISMATCHED_ENDPOINT_TYPE", false, "this kind of node does not answer the request";
+    MismatchedEndpointType = 114, "MISMATCHED_ENDPOINT_TYPE", false, "the request was sent to the wrong type of endpoint";
     /// This kind of endpoint is not supported.
     UnsupportedEndpointType = 115, "UNSUPPORTED_ENDPOINT_TYPE", false, "this kind of endpoint is not supported";
     /// There is no such controller.
@@ -279,25 +279,25 @@ error_codes! {
     /// The registration was refused.
     InvalidRegistration = 119, "INVALID_REGISTRATION", false, "the registration was refused";
     /// The transaction must be aborted; its producer may go on.
-    TransactionAbortable = 120, "TRANSACTION_ABORTABLE", false, "the transaction must be aborted; its producer may go on";
+    TransactionAbortable = 120, "TRANSACTION_ABORTABLE", false, "the transaction must be aborted; the producer can then continue";
     /// The record was not in a state that allows this.
     InvalidRecordState = 121, "INVALID_RECORD_STATE", false, "the record was not in a state that allows this";
     /// The broker has forgotten the share session.
-    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", true, "the broker has forgotten the share session";
+    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", true, "the share session was not found";
     /// The share session is at another epoch.
-    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", true, "the share session is at another epoch";
+    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", true, "the share session epoch is invalid";
     /// The state has another epoch.
-    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", false, "the state has another epoch";
+    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", false, "the state epoch does not match";
     /// The voter has another key.
-    InvalidVoterKey = 125, "INVALID_VOTER_KEY", false, "the voter has another key";
+    InvalidVoterKey = 125, "INVALID_VOTER_KEY", false, "the voter key does not match";
     /// The voter is in the set already.
-    DuplicateVoter = 126, "DUPLICATE_VOTER", false, "the voter is in the set already";
+    DuplicateVoter = 126, "DUPLICATE_VOTER", false, "the node is already a voter";
     /// The voter is not in the set.
-    VoterNotFound = 127, "VOTER_NOT_FOUND", false, "the voter is not in the set";
+    VoterNotFound = 127, "VOTER_NOT_FOUND", false, "the node is not a voter";
     /// The regular expression is not valid.
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", false, "the regular expression is not valid";
     /// The client's view is too old: start from the bootstrap servers.
-    RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED", false, "the client's view is too old: start from the bootstrap servers";
+    RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED", false, "the client's metadata is stale: reconnect to the bootstrap servers";
     /// The topology is not valid.
     StreamsInvalidTopology = 130, "STREAMS_INVALID_TOPOLOGY", false, "the topology is not valid";
     /// The topology's epoch is not valid.

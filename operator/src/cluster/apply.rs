@@ -156,7 +156,9 @@ fn told(verdict: &RestartVerdict, is_asked: impl Fn(&HarmFacts) -> bool) -> Opti
         match harm.partitions.as_slice() {
             [] => what.to_owned(),
             [one] => format!("{what} {one}"),
-            [first, ..] => format!("{what} {} partitions, as {first}", harm.partitions.len()),
+            [first, ..] => {
+                format!("{what} {} partitions, including {first}", harm.partitions.len())
+            }
         }
     });
     let harms: Vec<String> = harms.collect();

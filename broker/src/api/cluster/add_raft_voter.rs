@@ -17,10 +17,10 @@ pub(crate) async fn handle(call: Call, request: AddRaftVoterRequest) -> AddRaftV
     };
     let shared = call.shared();
     if request.cluster_id.as_ref().is_some_and(|id| **id != *shared.cluster_id) {
-        return refused(ErrorCode::InconsistentClusterId, &"another cluster is meant");
+        return refused(ErrorCode::InconsistentClusterId, &"the cluster id does not match");
     }
     if request.voter_id < 0 {
-        return refused(ErrorCode::InvalidRequest, &"node ids are not negative");
+        return refused(ErrorCode::InvalidRequest, &"the node id must not be negative");
     }
     let Some(listener) = request.listeners.first() else {
         return refused(ErrorCode::InvalidRequest, &"the voter has no listener");

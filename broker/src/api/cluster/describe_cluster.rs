@@ -24,7 +24,7 @@ pub(crate) async fn handle(call: Call, request: DescribeClusterRequest) -> Descr
             return refused(ErrorCode::MismatchedEndpointType, message);
         }
         other => {
-            let message = format!("there is no endpoint of type {other}");
+            let message = format!("unsupported endpoint type {other}");
             return refused(ErrorCode::UnsupportedEndpointType, message);
         }
     }

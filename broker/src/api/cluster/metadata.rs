@@ -131,7 +131,7 @@ async fn create_missing(call: &Call, names: &BTreeSet<Str>) -> BTreeMap<String, 
     }
     let failed = auto_create::create(call, missing).await.into_iter();
     let told = failed.map(|(name, (code, why))| {
-        tracing::warn!(topic = name, code = code.name(), why, "cannot create a topic for a client");
+        tracing::warn!(topic = name, code = code.name(), why, "cannot auto-create topic");
         (name, not_created(code))
     });
     told.collect()

@@ -24,7 +24,7 @@ pub(crate) async fn handle(call: Call, request: UpdateFeaturesRequest) -> Update
     let mut updates = Vec::new();
     for asked in &request.feature_updates {
         let Some(update) = update_type(asked, call.version) else {
-            let why = format!("there is no upgrade type {}", asked.upgrade_type);
+            let why = format!("unknown upgrade type {}", asked.upgrade_type);
             return refused(ErrorCode::InvalidUpdateVersion, &why);
         };
         let (name, level) = (asked.feature.to_string(), asked.max_version_level);

@@ -47,7 +47,10 @@ pub(crate) async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteR
         .collect();
     let written = call.shared().write_checkpoints().await;
     if let Err(error) = &written {
-        tracing::error!(%error, "cannot write checkpoints: deleted records may come back");
+        tracing::error!(
+            %error,
+            "cannot write checkpoints: deleted records may reappear after a restart"
+        );
     }
     let limit = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs()));
     until_all_follow(&call, &ids, &mut advanced, limit).await;

@@ -236,7 +236,7 @@ async fn settle(call: &Call, found: Found) -> Result<Offset, ErrorCode> {
     let in_bucket = match tiered {
         Some(question) => call.shared().tiers.search(id, question).await.map_err(|error| {
             call.shared().tiers.missed(&error);
-            tracing::debug!(%error, "cannot search the bucket by time");
+            tracing::debug!(%error, "offset lookup by timestamp failed in remote storage");
             error.code()
         })?,
         None => None,
@@ -264,7 +264,7 @@ async fn search_here(
     let tasks = Arc::clone(&call.shared().world.tasks);
     blocking(&*tasks, Pool::Read, move || search.run()).await.map_err(|error| {
         if call.shared().read_failed(id, &error) {
-            tracing::error!(%error, "cannot search a partition by time");
+            tracing::error!(%error, "offset lookup by timestamp failed");
         }
         error.code()
     })

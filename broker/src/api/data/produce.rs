@@ -115,7 +115,9 @@ fn begin(call: &Call, body: Body) -> Result<Begun, String> {
     for Wanted { name, id, index, records, target } in wanted {
         let sent = match (target, records) {
             (Err(code), _) => Err((code, None)),
-            (Ok(_), None) => Err((ErrorCode::InvalidRecord, text(&"there is no record batch"))),
+            (Ok(_), None) => {
+                Err((ErrorCode::InvalidRecord, text(&"the request contains no record batch")))
+            }
             (Ok(target), Some(range)) => {
                 let _before = frame.split_to(range.start - cut);
                 let batch = storage::detached(frame.split_to(range.len()), frame_bytes);

@@ -46,7 +46,7 @@ pub(crate) async fn handle(call: Call, request: TendTierRequest) -> TendTierResp
         TROUBLE => Ok(told(call.shared().tiers.trouble())),
         CACHE_TROUBLE => Ok(told(call.shared().tiers.cache_trouble())),
         other => {
-            let why = format!("there is no operation {other}");
+            let why = format!("unknown operation {other}");
             Err(Refused { code: ErrorCode::InvalidRequest, why })
         }
     };

@@ -53,7 +53,7 @@ fn missing(version: i16) -> DescribedGroup {
     }
     DescribedGroup {
         error_code: number(ErrorCode::GroupIdNotFound),
-        error_message: Some(Str::from_static("there is no such group")),
+        error_message: Some(Str::from_static("the group does not exist")),
         ..dead
     }
 }

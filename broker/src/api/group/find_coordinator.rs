@@ -68,7 +68,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Found {
             "transactions are not available in this version".to_owned(),
         )),
         other => {
-            Err((ErrorCode::InvalidRequest, format!("nothing of type {other} is coordinated")))
+            Err((ErrorCode::InvalidRequest, format!("unsupported coordinator key type {other}")))
         }
     }
 }
@@ -79,13 +79,16 @@ async fn find_group(call: &Call, group: &str) -> Found {
     }
     let unavailable = |why: &str| (ErrorCode::CoordinatorNotAvailable, why.to_owned());
     let state = call.state();
-    let id = partition_of(&state, group).ok_or_else(|| unavailable("it is being created"))?;
+    let id = partition_of(&state, group)
+        .ok_or_else(|| unavailable("the offsets topic is being created"))?;
     let topic = state.image.topic_by_id(id.topic).expect("the image that named it has it");
     let leader = topic.partition(id.index).and_then(|partition| partition.leader);
     let broker = leader.and_then(|leader| Some((leader, state.image.broker(leader)?)));
-    let (leader, broker) = broker.ok_or_else(|| unavailable("its partition has no leader"))?;
+    let (leader, broker) =
+        broker.ok_or_else(|| unavailable("the group's offsets partition has no leader"))?;
     let address = call.address_of(broker);
-    let (host, port) = address.ok_or_else(|| unavailable("its broker lacks your listener"))?;
+    let (host, port) =
+        address.ok_or_else(|| unavailable("the coordinator has no listener with this name"))?;
     Ok(Place { node_id: leader.0, host, port })
 }
 

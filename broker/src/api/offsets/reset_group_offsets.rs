@@ -67,7 +67,7 @@ fn read(state: &State, request: &ResetGroupOffsetsRequest) -> Read {
     let mode = match request.mode {
         0 => ResetMode::Fail,
         1 => ResetMode::Fence,
-        other => return Read::Invalid(format!("there is no mode {other}")),
+        other => return Read::Invalid(format!("unknown reset mode {other}")),
     };
     let mut targets = Vec::new();
     let mut is_complete = true;

@@ -62,7 +62,7 @@ fn describe(
             check_topic_name(&name)
                 .map_err(|error| (ErrorCode::InvalidTopic, error.to_string()))?;
             if state.image.topic(&name).is_none() {
-                let why = format!("there is no topic {name}");
+                let why = format!("topic {name} does not exist");
                 return Err((ErrorCode::UnknownTopicOrPartition, why));
             }
             state.settings.describe_topic(&overrides)

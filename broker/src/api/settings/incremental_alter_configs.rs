@@ -55,7 +55,7 @@ fn read(
 ) -> Result<IncrementalAlterConfigs, Refusal> {
     let changes = asked.configs.iter().map(|one| {
         let operation = ConfigOperation::from_code(one.config_operation).ok_or_else(|| {
-            let why = format!("{}: there is no operation {}", one.name, one.config_operation);
+            let why = format!("{}: unknown operation {}", one.name, one.config_operation);
             (ErrorCode::InvalidRequest, why)
         })?;
         let value = one.value.as_ref().map(ToString::to_string);

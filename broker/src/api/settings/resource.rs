@@ -24,7 +24,7 @@ pub(super) fn read(code: i8, name: &str) -> Result<Resource, Refusal> {
 pub(super) fn read_known(code: i8, name: &str, node: BrokerId) -> Result<Resource, Refusal> {
     match read(code, name)? {
         Resource::Broker(id) if id != node => {
-            let why = format!("this is broker {node}, and it does not answer for broker {id}");
+            let why = format!("a request for broker {id} was sent to broker {node}");
             Err((ErrorCode::InvalidRequest, why))
         }
         resource => Ok(resource),

@@ -54,8 +54,8 @@ fn read(topic: &DeleteTopicState) -> Result<TopicRef, &'static str> {
     match (&topic.name, topic.topic_id.is_zero()) {
         (Some(name), true) => Ok(TopicRef::Name(name.to_string())),
         (None, false) => Ok(TopicRef::Id(topic.topic_id)),
-        (Some(_), false) => Err("a topic is named by its name or by its id, not by both"),
-        (None, true) => Err("a topic has neither a name nor an id"),
+        (Some(_), false) => Err("specify a topic name or a topic id, not both"),
+        (None, true) => Err("a topic name or a topic id is required"),
     }
 }
 

@@ -52,7 +52,7 @@ async fn space(call: &Call) -> (i64, i64) {
     match blocking(&*tasks, Pool::Files, move || disk.space(&path)).await {
         Ok(space) => (bytes(space.total), bytes(space.available)),
         Err(error) => {
-            tracing::warn!(%error, "cannot measure the volume of the log dir");
+            tracing::warn!(%error, "cannot get the disk usage of the log directory");
             (-1, -1)
         }
     }

@@ -57,7 +57,7 @@ async fn elect(
         0 => Election::Preferred,
         1 => Election::Unclean,
         other => {
-            let why = format!("there is no election of type {other}");
+            let why = format!("unknown election type {other}");
             return Err((ErrorCode::InvalidRequest, why));
         }
     };

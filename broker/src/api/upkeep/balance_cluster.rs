@@ -35,7 +35,7 @@ pub(crate) async fn handle(call: Call, request: BalanceClusterRequest) -> Balanc
         BEGIN => Some(true),
         END => Some(false),
         other => {
-            let why = format!("there is no operation {other}");
+            let why = format!("unknown operation {other}");
             return refused(ErrorCode::InvalidRequest, &why);
         }
     };

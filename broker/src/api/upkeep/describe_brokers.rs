@@ -77,7 +77,7 @@ fn describe(call: &Call, facts: Facts) -> DescribedBroker {
     };
     let obstacles = drain.iter().flat_map(|progress| &progress.obstacles);
     let obstacles = obstacles.map(|(obstacle, (count, first))| {
-        Str::from(format!("{obstacle}: {count} partitions, as {first}"))
+        Str::from(format!("{obstacle}: {count} partition(s), including {first}"))
     });
     let features = broker.features.iter().map(|feature| SupportedFeature {
         name: Str::from(&*feature.name),

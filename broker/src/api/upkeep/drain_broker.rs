@@ -21,7 +21,7 @@ pub(crate) async fn handle(call: Call, request: DrainBrokerRequest) -> DrainBrok
         1 => Some(Drain::Leadership),
         2 => Some(Drain::All),
         other => {
-            return refused(ErrorCode::InvalidRequest, format!("there is no mode {other}"));
+            return refused(ErrorCode::InvalidRequest, format!("unknown drain mode {other}"));
         }
     };
     let decided = call.shared().control.decide(move |c| c.drain_broker(id, drain));

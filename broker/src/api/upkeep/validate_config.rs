@@ -18,7 +18,7 @@ pub(crate) async fn handle(call: Call, request: ValidateConfigRequest) -> Valida
         Resource::TOPIC => call.state().settings.problems_of_topic(&configs),
         Resource::BROKER => config::problems_of_broker(&configs),
         other => {
-            let why = format!("settings of resources of type {other} cannot be checked");
+            let why = format!("cannot validate settings of resource type {other}");
             return ValidateConfigResponse {
                 error_code: number(ErrorCode::InvalidRequest),
                 error_message: Some(Str::from(why)),

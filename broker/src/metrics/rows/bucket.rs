@@ -3,23 +3,22 @@
 use super::seconds;
 
 metrics! {
-    /// Bytes of topics that go to the bucket, of segments that are not there yet. The newest one of each partition is
-    /// among them.
+    /// Bytes in segments of tiered topics that are not yet uploaded, including active segments.
     Gauge bucket_backlog_bytes() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(seen.logs.backlog.bytes);
         }
     };
 
-    /// Segments of topics that go to the bucket that are not there yet.
+    /// Segments of tiered topics that are not yet uploaded.
     Gauge bucket_backlog_segments() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(seen.logs.backlog.segments);
         }
     };
 
-    /// Age of the oldest record of a topic that goes to the bucket and is not there yet: what would be lost with all
-    /// disks.
+    /// Age of the oldest record of a tiered topic that is not yet uploaded. This is the window of
+    /// data that would be lost if all disks failed.
     Gauge bucket_lag_seconds() = |seen, to| {
         if seen.shared.tiers.is_on() {
             let since = seen.logs.backlog.since_ms.unwrap_or(seen.now.wall_ms);
@@ -27,8 +26,8 @@ metrics! {
         }
     };
 
-    /// Time for which the oldest segment should have been in the bucket by now, as its topic's settings want it
-    /// (`klamm.remote.copy.max.lag.ms`, `remote.copy.lag.ms`); 0 if all are in time.
+    /// How long the oldest pending segment is past its upload deadline
+    /// (`klamm.remote.copy.max.lag.ms`, `remote.copy.lag.ms`); 0 if no upload is overdue.
     Gauge bucket_overdue_seconds() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(seconds(seen.logs.backlog.overdue_ms));
@@ -49,15 +48,15 @@ metrics! {
         }
     };
 
-    /// What requests to the bucket cost at the list prices of S3 Standard, in US dollars. Storage and traffic come on
-    /// top.
+    /// Estimated cost of bucket requests in US dollars, at S3 Standard list prices. Excludes
+    /// storage and data transfer.
     Counter bucket_requests_dollars_total() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(seen.shared.tiers.asked().map(|asked| asked.dollars).sum::<f64>());
         }
     };
 
-    /// Bytes of segments that were copied to the bucket.
+    /// Segment bytes uploaded to the bucket.
     Counter bucket_written_bytes_total() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(seen.shared.tiers.figures.copied.get());
@@ -78,8 +77,7 @@ metrics! {
         }
     };
 
-    /// Pieces of objects that were wanted and not in memory, by where they came from: the cache on `disk`, or the
-    /// `bucket`.
+    /// Remote reads that missed the memory cache, by source: the `disk` cache or the `bucket`.
     Counter bucket_loads_total(source) = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.of(&["disk"], seen.shared.tiers.figures.loaded_from_disk.get());
@@ -87,14 +85,15 @@ metrics! {
         }
     };
 
-    /// Memory that holds what was read from the bucket.
+    /// Memory used by the remote read cache.
     Gauge bucket_cache_bytes() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(seen.shared.tiers.cached());
         }
     };
 
-    /// 1 unless the volume is too full to keep what is read from the bucket (`klamm.tier.cache.bytes`).
+    /// 0 if the disk cache for remote reads (`klamm.tier.cache.bytes`) was disabled because its
+    /// volume is too full, otherwise 1.
     Gauge bucket_disk_cache() = |seen, to| {
         if seen.shared.tiers.is_on() {
             to.value(u64::from(seen.shared.tiers.cache_trouble().is_none()));

@@ -8,34 +8,35 @@ use engine::metadata::Drain;
 const VOTER_SILENT_MAX: Duration = Duration::from_secs(5);
 
 metrics! {
-    /// 1 if clients are to come to this broker, as `/readyz` says.
+    /// 1 if the broker is ready to serve clients, as reported by `/readyz`.
     Gauge ready() = |seen, to| to.value(u64::from(seen.is_ready));
 
-    /// 1 for what this broker is giving away: its `leadership`, or `all` that it has.
+    /// 1 if the broker is being drained, by kind: `leadership` only, or `all` replicas.
     Gauge drain(kind) = |seen, to| {
         let drain = seen.state.image.drain(seen.shared.node);
         to.of(&["leadership"], u64::from(drain == Some(Drain::Leadership)));
         to.of(&["all"], u64::from(drain == Some(Drain::All)));
     };
 
-    /// 1 if this node is the active controller. There is one, but for a second or so after it was lost.
+    /// 1 if this node is the active controller. Sums to 1 across the cluster, except briefly during
+    /// a failover.
     Gauge active_controller() = |seen, to| to.value(u64::from(seen.is_controller));
 
-    /// How many elections of a controller there were, ever, as this node knows.
+    /// Current term of the metadata quorum, as seen by this node. Increases with each election.
     Gauge quorum_term() = |seen, to| {
         if let Some(quorum) = &seen.quorum {
             to.value(quorum.term);
         }
     };
 
-    /// Where the part of the metadata log ends that a majority has, as this node knows.
+    /// High watermark of the metadata log, as seen by this node.
     Gauge quorum_committed_offset() = |seen, to| {
         if let Some(quorum) = &seen.quorum {
             to.value(quorum.high_watermark);
         }
     };
 
-    /// Entries of the metadata log that a voter lacks. Told by the active controller.
+    /// Metadata log entries by which a voter lags. Reported by the active controller.
     Gauge quorum_voter_lag_entries(voter) = |seen, to| {
         let Some(quorum) = seen.quorum.as_ref().filter(|_| seen.is_controller) else { return };
         let end = quorum.voters.iter().filter_map(|voter| voter.log_end).max().unwrap_or(0);
@@ -44,7 +45,7 @@ metrics! {
         }
     };
 
-    /// 1 if a voter has answered within the last five seconds. Told by the active controller.
+    /// 1 if a voter responded within the last five seconds. Reported by the active controller.
     Gauge quorum_voter_up(voter) = |seen, to| {
         let Some(quorum) = seen.quorum.as_ref().filter(|_| seen.is_controller) else { return };
         for voter in &quorum.voters {
@@ -53,7 +54,7 @@ metrics! {
         }
     };
 
-    /// Brokers by state: `live`, or `fenced`, which is what one is that the controller does not hear. Told by the
+    /// Brokers by state: `live`, or `fenced` (for example after missed heartbeats). Reported by the
     /// active controller.
     Gauge cluster_brokers(state) = |seen, to| {
         if seen.is_controller {
@@ -64,54 +65,56 @@ metrics! {
         }
     };
 
-    /// Topics of the cluster. Told by the active controller.
+    /// Topics in the cluster. Reported by the active controller.
     Gauge cluster_topics() = |seen, to| {
         if seen.is_controller {
             to.value(seen.state.image.topic_count());
         }
     };
 
-    /// Partitions of the cluster. Told by the active controller.
+    /// Partitions in the cluster. Reported by the active controller.
     Gauge cluster_partitions() = |seen, to| {
         if seen.is_controller {
             to.value(seen.state.image.partition_count());
         }
     };
 
-    /// Partitions that nobody leads: they can neither be written nor read. Told by the active controller.
+    /// Partitions without a leader, which cannot be written or read. Reported by the active
+    /// controller.
     Gauge cluster_offline_partitions() = |seen, to| {
         if seen.is_controller {
             to.value(seen.health.offline);
         }
     };
 
-    /// Partitions that are being moved. Told by the active controller.
+    /// Partitions being reassigned. Reported by the active controller.
     Gauge cluster_reassigning_partitions() = |seen, to| {
         if seen.is_controller {
             to.value(seen.health.reassigning);
         }
     };
 
-    /// 1 for the broker that may be restarted now, which no other may then. Told by the active controller, while there
-    /// is one.
+    /// 1 for the broker that the disruption lease allows to restart (one at a time). Reported by
+    /// the active controller while the lease is held.
     Gauge disruption_lease(broker) = |seen, to| {
         if let Some(lease) = seen.state.image.lease().filter(|_| seen.is_controller) {
             to.of(&[&lease.broker.to_string()], 1u64);
         }
     };
 
-    /// Times that this node, as the active controller, gave a partition another leader.
+    /// Partition leader elections by this node as the active controller.
     Counter leader_elections_total() = |seen, to| to.value(seen.shared.control.changes().elections);
 
-    /// Times that this node, as the active controller, had to choose a leader that may have lacked committed records: a
-    /// person wanted it, or all machines that had them have lost power, or their disks.
+    /// Elections by this node, as the active controller, of a leader that may lack committed
+    /// records. They occur when requested or enabled by an administrator, or when all in-sync
+    /// replicas lost power or their disks.
     Counter unclean_leader_elections_total() = |seen, to| {
         to.value(seen.shared.control.changes().unclean_elections);
     };
 
-    /// Times that a replica was in sync no more, decided by this node as the active controller.
+    /// Replicas removed from an ISR by this node as the active controller.
     Counter isr_shrinks_total() = |seen, to| to.value(seen.shared.control.changes().isr_shrinks);
 
-    /// Times that a replica has caught up, decided by this node as the active controller.
+    /// Replicas added to an ISR by this node as the active controller.
     Counter isr_expands_total() = |seen, to| to.value(seen.shared.control.changes().isr_expands);
 }

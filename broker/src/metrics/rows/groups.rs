@@ -21,7 +21,7 @@ metrics! {
         }
     };
 
-    /// 1 for the state that a group is in.
+    /// 1 for the current state of a group.
     Gauge group_state(group, state) = |seen, to| {
         for group in seen.groups.iter().flat_map(|found| &found.groups) {
             to.of(&[&group.group, &group.state.to_string()], 1u64);
@@ -37,15 +37,15 @@ metrics! {
         }
     };
 
-    /// Memory that members of groups hold with what they have brought and were given.
+    /// Memory used by the metadata and assignments of group members.
     Gauge group_member_memory_bytes() = |seen, to| to.value(seen.shared.group_members.used());
 
-    /// Memory that members of groups may hold; then nobody else can join.
+    /// Memory limit for group members. New members are rejected at the limit.
     Gauge group_member_memory_limit_bytes() = |seen, to| {
         to.value(seen.shared.group_members.total());
     };
 
-    /// When a group last committed an offset, in seconds since 1970.
+    /// Unix time of a group's last offset commit.
     Gauge group_commit_timestamp_seconds(group) = |seen, to| {
         for group in seen.groups.iter().flat_map(|found| &found.groups) {
             if let Some(at) = group.committed_at_ms {
@@ -54,8 +54,8 @@ metrics! {
         }
     };
 
-    /// Offsets between what a group has committed and the ends of a topic's partitions, added up: the `LAG` of
-    /// `kafka-consumer-groups`. Partitions without a commit do not count.
+    /// Consumer lag of a group, summed over a topic's partitions: the `LAG` of
+    /// `kafka-consumer-groups`. Excludes partitions without a committed offset.
     Gauge group_lag_records(group, topic) = |seen, to| {
         let Some(found) = &seen.groups else { return };
         for (group, topic, lag) in &found.lags {
@@ -66,8 +66,8 @@ metrics! {
         }
     };
 
-    /// Records of a topic that were deleted before a group had read them: offsets between what it has committed and where
-    /// the topic's partitions begin, added up. 0 again once it has committed what it read next.
+    /// Records deleted before a group consumed them: log start offset minus committed offset,
+    /// summed over a topic's partitions. Returns to 0 when the group commits past the gap.
     Gauge group_missed_records(group, topic) = |seen, to| {
         let Some(found) = &seen.groups else { return };
         for (group, topic, lag) in &found.lags {
@@ -78,8 +78,8 @@ metrics! {
         }
     };
 
-    /// Age of the oldest record of a topic that a group had yet to read when leaders were asked; 0 if there was none.
-    /// That is just before each scrape if these come at even intervals, and else up to twenty seconds before.
+    /// Age of the oldest record of a topic that a group has not consumed; 0 if there is none.
+    /// Measured just before each scrape if scrapes are regular, otherwise up to 20 seconds earlier.
     Gauge group_lag_seconds(group, topic) = |seen, to| {
         let Some(found) = &seen.groups else { return };
         for (group, topic, lag) in &found.lags {
@@ -90,7 +90,8 @@ metrics! {
         }
     };
 
-    /// Groups and topics whose lag is not known: a partition has no leader, or one that does not answer.
+    /// Group and topic pairs whose lag is unknown because a partition has no leader or its leader
+    /// is not responding.
     Gauge group_lags_unknown() = |seen, to| {
         if let Some(found) = &seen.groups {
             to.value(found.unknown);

@@ -23,11 +23,13 @@ use super::scrape::Seen;
 
 /// What the reference says of all of them.
 pub(super) const ABOUT: &str = "\
-Each broker and each controller tells of itself, on `klamm.http.listener`. What the active controller alone tells is of
-the whole cluster; all else is to be added up. Counters begin at 0 with each start.
+Every broker and controller serves its own metrics on `klamm.http.listener`. Metrics reported only
+by the active controller describe the whole cluster; aggregate all others across nodes. Counters
+reset to 0 on restart.
 
-Labels are bounded: `klamm.metrics.topics.max` topics and `klamm.metrics.groups.max` groups have values of their own,
-and the others are told together, as `(others)`. No metric has a partition for a label.";
+Label cardinality is bounded: up to `klamm.metrics.topics.max` topics and `klamm.metrics.groups.max`
+groups get their own series, and the rest are combined as `(others)`. No metric has a partition
+label.";
 
 /// All that a broker tells.
 pub(super) const SECTIONS: &[Section<Seen>] = &[

@@ -3,42 +3,42 @@
 use super::seconds;
 
 metrics! {
-    /// 1, with the version that runs.
+    /// Always 1. The label is the running version.
     Gauge build_info(version) = |_, to| to.of(&[env!("CARGO_PKG_VERSION")], 1u64);
 
-    /// 1, with who this is. The rack is empty if it has none.
+    /// Always 1. The labels identify the broker; `rack` is empty if not set.
     Gauge broker_info(cluster_id, broker, rack) = |seen, to| {
         let rack = seen.state.settings.broker.broker_rack.as_deref().unwrap_or_default();
         to.of(&[&seen.shared.cluster_id, &seen.shared.node.to_string(), rack], 1u64);
     };
 
-    /// When the process began, in seconds since 1970.
+    /// Unix time at which the process started.
     Gauge process_start_time_seconds() = |seen, to| {
         to.value(seconds(seen.shared.metrics.started_ms));
     };
 
-    /// Memory that is the process's own now.
+    /// Resident memory of the process.
     Gauge process_resident_memory_bytes() = |seen, to| {
         if let Some(usage) = &seen.usage {
             to.value(usage.resident_bytes);
         }
     };
 
-    /// CPU time that the process took.
+    /// CPU time used by the process.
     Counter process_cpu_seconds_total() = |seen, to| {
         if let Some(usage) = &seen.usage {
             to.value(usage.cpu.as_secs_f64());
         }
     };
 
-    /// Files and sockets that the process has open.
+    /// Open file descriptors.
     Gauge process_open_fds() = |seen, to| {
         if let Some(usage) = &seen.usage {
             to.value(usage.open_files);
         }
     };
 
-    /// How many files and sockets the process may have open.
+    /// Maximum number of open file descriptors.
     Gauge process_max_fds() = |seen, to| {
         if let Some(usage) = &seen.usage {
             to.value(usage.open_files_max);

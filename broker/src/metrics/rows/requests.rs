@@ -8,7 +8,7 @@ use crate::metrics::Failure;
 use crate::shared::Refusal;
 
 metrics! {
-    /// Requests that said what they are, by API. What a broker asks itself or another one is among them.
+    /// Requests with a valid header, by API. Includes internal and inter-broker requests.
     Counter requests_total(api) = |seen, to| {
         for key in apis() {
             let count = seen.shared.metrics.sum(|shard| shard.requests.count(key));
@@ -18,9 +18,9 @@ metrics! {
         }
     };
 
-    /// Requests that failed, by API and class: `retriable`, the client tries again, as is usual in a move or a restart;
-    /// `refused`, it asked for what cannot be; `failed`, the broker did not do what it should, or not in time;
-    /// `unreadable`, it was not read, and the connection was closed.
+    /// Failed requests, by API and class. `retriable`: the client retries, which is normal during a
+    /// reassignment or restart. `refused`: the request was invalid. `failed`: a broker error or
+    /// timeout. `unreadable`: the request could not be parsed and the connection was closed.
     Counter request_errors_total(api, class) = |seen, to| {
         for key in apis() {
             for failure in Failure::ALL {
@@ -32,8 +32,8 @@ metrics! {
         }
     };
 
-    /// Time from a request's last byte to its answer, by API; of a Fetch without the time in which it waited for
-    /// records. Requests that wait for others to join a group have none.
+    /// Time from receiving a complete request to its response, by API. Excludes the time a Fetch
+    /// waits for records, and requests that wait for other members to join a group.
     Histogram request_duration_seconds(api) = |seen, to| {
         for key in apis() {
             let mut times = Observed::default();
@@ -46,34 +46,35 @@ metrics! {
         }
     };
 
-    /// Requests that wait now: `Fetch` for records, which is how consumers and followers wait for news; `Produce` until
-    /// its records are on all disks or replicas that were asked for.
+    /// Delayed requests (Kafka's purgatory): `Fetch` waiting for new records, and `Produce` waiting
+    /// for a flush or for replication.
     Gauge requests_waiting(api) = |seen, to| {
         let metrics = &seen.shared.metrics;
         to.of(&[ApiKey::Fetch.name()], metrics.sum(|shard| shard.fetching.get()));
         to.of(&[ApiKey::Produce.name()], metrics.sum(|shard| shard.producing.get()));
     };
 
-    /// Memory that requests hold now.
+    /// Memory used by requests in flight.
     Gauge request_memory_bytes() = |seen, to| to.value(seen.shared.governor.used());
 
-    /// Memory that requests may hold; then clients have to wait.
+    /// Memory limit for requests in flight. New requests wait at the limit.
     Gauge request_memory_limit_bytes() = |seen, to| to.value(seen.shared.governor.total());
 
     /// Requests that had to wait for memory.
     Counter request_memory_waits_total() = |seen, to| to.value(seen.shared.governor.waits());
 
-    /// Memory that records in answers to consumers hold now.
+    /// Memory used by records in fetch responses to consumers.
     Gauge answer_memory_bytes() = |seen, to| to.value(seen.shared.answers.used());
 
-    /// Memory that records in answers to consumers may hold; before, they get less at a time.
+    /// Memory limit for fetch responses to consumers. Responses get smaller near the limit.
     Gauge answer_memory_limit_bytes() = |seen, to| to.value(seen.shared.answers.total());
 
-    /// Connections that are open.
+    /// Open connections.
     Gauge connections() = |seen, to| to.value(seen.shared.connections.open());
 
-    /// Connections that are open, by what the client runs, as it says itself (KIP-511). Clients from before Kafka 2.4
-    /// say nothing, and are `unknown`; beyond a hundred kinds they are told together, as `(others)`.
+    /// Open connections, by the software name and version that the client reports (KIP-511).
+    /// Clients older than Kafka 2.4 are `unknown`. Values beyond the first 100 are combined as
+    /// `(others)`.
     Gauge client_connections(client_software_name, client_software_version) = |seen, to| {
         let clients = seen.shared.metrics.clients.of(seen.shared.connections.open());
         for ((name, version), count) in clients {
@@ -81,15 +82,16 @@ metrics! {
         }
     };
 
-    /// Connections that write or read as before Kafka 2.1, by `client.id` and their first such request, as `Fetch v4`.
-    /// Beyond a hundred they are told together, as `(others)`.
+    /// Connections that produce or fetch with API versions older than Kafka 2.1, by `client.id` and
+    /// first such request, for example `Fetch v4`. Values beyond the first 100 are combined as
+    /// `(others)`.
     Gauge old_client_connections(client_id, request) = |seen, to| {
         for ((id, request), count) in seen.shared.metrics.old_clients.entered() {
             to.of(&[&id, &request], count);
         }
     };
 
-    /// Connections that the broker closed or did not let in, by reason.
+    /// Connections that the broker rejected or closed, by reason.
     Counter connections_refused_total(reason) = |seen, to| {
         for why in Refusal::ALL {
             to.of(&[why.name()], seen.shared.connections.refused(why));

@@ -77,11 +77,9 @@ impl Right {
     /// What it means to be without it.
     fn loss(self) -> &'static str {
         match self {
-            Self::Get => "records that only the bucket has cannot be read, and nothing is copied",
+            Self::Get => "remote records cannot be read, and uploads are blocked",
             Self::Put | Self::Upload => "old segments stay on local disk",
-            Self::List | Self::Delete | Self::Abort => {
-                "objects that nobody needs stay in the bucket"
-            }
+            Self::List | Self::Delete | Self::Abort => "unused objects stay in the bucket",
         }
     }
 }
@@ -330,7 +328,7 @@ impl Requests {
         let Some(error) = failure else {
             let away = self.health()[right as usize].answered(now);
             if let Some(time) = away {
-                tracing::info!(?right, ?time, "the bucket does again what it is asked");
+                tracing::info!(?right, ?time, "bucket requests are succeeding again");
             }
             return;
         };
@@ -339,7 +337,7 @@ impl Requests {
         let is_news = self.health()[right as usize].failed(asked, now, chance, &error.to_string());
         if is_news {
             tracing::warn!(
-                %error, "the bucket does not do what it is asked: {}; trying on", right.loss()
+                %error, "bucket requests are failing: {}; retrying", right.loss()
             );
         }
     }
@@ -383,7 +381,7 @@ pub(super) async fn in_time<T>(
         biased;
         answer = answer => answer,
         () = clock.sleep(time) => {
-            Err(BucketError::Unavailable(format!("no answer within {} s", time.as_secs())))
+            Err(BucketError::Unavailable(format!("no response within {} s", time.as_secs())))
         }
     }
 }
@@ -413,7 +411,7 @@ fn stopping() -> BucketError {
 }
 
 fn none() -> BucketError {
-    let why = "this broker has no bucket; hint: give all brokers of the cluster the same one";
+    let why = "this broker has no bucket; hint: set the same klamm.tier.bucket on all brokers";
     BucketError::Refused(why.to_owned())
 }
 

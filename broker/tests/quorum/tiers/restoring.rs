@@ -159,10 +159,7 @@ fn a_cluster_that_is_formed_anew_leaves_the_bucket_alone() {
         cluster.simulation.sleep(2 * SWEPT).await;
         assert_eq!(keys(cluster).await, known);
         let why = admin.bucket_error().await.expect("they answer").expect("it is another's");
-        assert!(
-            why.contains("formed anew elsewhere") && why.contains("klamm.tier.restore"),
-            "{why}"
-        );
+        assert!(why.contains("recreated elsewhere") && why.contains("klamm.tier.restore"), "{why}");
         has_all(cluster, 0, 200).await;
     });
 }

@@ -355,7 +355,10 @@ fn without_its_bucket_a_cluster_takes_records_until_its_disks_are_full() {
             }
             assert!(taken < 900, "there is a limit");
         };
-        assert!(refusal.contains("cannot go to the bucket: bucket unavailable"), "{refusal}");
+        assert!(
+            refusal.contains("cannot be uploaded to the bucket: bucket unavailable"),
+            "{refusal}"
+        );
         cluster.simulation.set_bucket_faults(BucketFaults::default());
         only_active_left(cluster, &[1, 2, 3]).await;
         produce(cluster, taken..taken + 100).await;

@@ -40,10 +40,10 @@ impl KeyFiles {
             ))
         };
         let bytes = self.disk.read(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => says("there is no such file"),
+            io::ErrorKind::NotFound => says("file not found"),
             _ => says(&error.to_string()),
         })?;
-        let text = String::from_utf8(bytes).map_err(|_| says("this is no text"))?;
+        let text = String::from_utf8(bytes).map_err(|_| says("the file is not valid UTF-8"))?;
         match text.trim() {
             "" => Err(says("the file is empty")),
             text => Ok(text.to_owned()),
@@ -63,7 +63,7 @@ impl KeyFiles {
             // The others may be of the pair before.
             id = again;
         }
-        Err(CredentialsError::provider_error("the files change all the time"))
+        Err(CredentialsError::provider_error("the credential files kept changing while being read"))
     }
 }
 

@@ -108,7 +108,8 @@ impl S3 {
         };
         // Nobody waits for its end: it has nothing to finish.
         drop(world.tasks.start_shard("s3".to_owned(), Box::new(main)));
-        let cannot_start = |_| BucketError::Unavailable("the S3 client has no thread".to_owned());
+        let cannot_start =
+            |_| BucketError::Unavailable("cannot start the S3 client thread".to_owned());
         let runtime = told.await.map_err(cannot_start)?;
         let store = Store {
             name: name.to_owned(),
@@ -264,7 +265,7 @@ impl Bucket for S3 {
         let key = key.to_owned();
         self.request(move |store, client| async move {
             let Some(last) = range.end.checked_sub(1).filter(|last| *last >= range.start) else {
-                return Err(BucketError::NotFound(format!("{key}: no bytes were asked for")));
+                return Err(BucketError::NotFound(format!("{key}: the requested range is empty")));
             };
             let get = client.get_object().bucket(&store.name).key(store.key(&key));
             let got = get.range(format!("bytes={}-{last}", range.start)).send().await;
@@ -272,7 +273,8 @@ impl Bucket for S3 {
             let first = format!("bytes {}-", range.start);
             if !got.content_range.is_some_and(|range| range.starts_with(&first)) {
                 return Err(BucketError::Refused(format!(
-                    "{store} gives back whole objects where parts were asked for; hint: see what stands between it and the brokers"
+                    "{store} ignores range requests and returns whole objects; hint: check any \
+                     proxy between the brokers and the object store"
                 )));
             }
             read(&store, got.body, got.content_length).await

@@ -12,7 +12,7 @@ pub enum DecodeError {
         remaining: usize,
     },
     /// The message ends before the bytes do.
-    #[error("{0} bytes left after the end")]
+    #[error("{0} unexpected bytes at the end of the message")]
     TrailingBytes(usize),
     /// A length that no value has.
     #[error("invalid length: {0}")]
@@ -29,7 +29,7 @@ pub enum DecodeError {
     #[error("null where a value is required")]
     UnexpectedNull,
     /// A variable-length number that does not fit its type.
-    #[error("variable-length number does not fit")]
+    #[error("varint overflow")]
     VarintOverflow,
     /// A string that is not UTF-8.
     #[error("string is not UTF-8")]
@@ -72,7 +72,7 @@ pub enum EncodeError {
         version: i16,
     },
     /// A string, array, or frame longer than its length field can say.
-    #[error("length {0} does not fit")]
+    #[error("length {0} exceeds the maximum for its field")]
     TooLong(usize),
     /// The message has no such version.
     #[error("{message} has no version {version}")]

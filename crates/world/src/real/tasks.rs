@@ -90,7 +90,7 @@ fn panic_text(panic: &(dyn Any + Send)) -> String {
         .downcast_ref::<&str>()
         .map(|text| (*text).to_owned())
         .or_else(|| panic.downcast_ref::<String>().cloned());
-    format!("panicked: {}", text.as_deref().unwrap_or("with no text"))
+    format!("panicked: {}", text.as_deref().unwrap_or("no message"))
 }
 
 type Work = Box<dyn FnOnce() + Send>;

@@ -113,7 +113,7 @@ fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
         let blocked = conditions.into_iter().find(|it| it["type"] == "RolloutBlocked");
         Ok(blocked.and_then(|it| Some(it["message"].as_str()?.to_owned())))
     })?;
-    ensure!(why.contains("partitions, as "), "it names no partition: {why}");
+    ensure!(why.contains(", including "), "it names no partition: {why}");
     sleep(Duration::from_secs(10));
     ensure!(stage.pod_uids("demo")? == before, "somebody was restarted");
     stage.signal("demo-2", "CONT")?;

@@ -159,7 +159,7 @@ fn full_disk(stage: &Stage<'_>, store: &Store) -> Result<()> {
     );
     stage.site().harm(&["node", "1", "exec", "sh", "-c", &ballast])?;
     klamm(stage, &["consume", "old", "--exit-at-end"])?;
-    let cause = "is not kept in";
-    until_told(stage, "demo", &["True BucketAnswers", cause, "give the volume more room"])?;
+    let cause = "the remote read cache";
+    until_told(stage, "demo", &["True BucketAnswers", cause, "expand the volume"])?;
     logs(stage, "demo", cause)
 }

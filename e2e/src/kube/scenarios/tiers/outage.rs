@@ -44,7 +44,7 @@ pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
             break format!("{error:#}");
         }
     };
-    let says_why = refused.contains("storage limit") && refused.contains("go to the bucket");
+    let says_why = refused.contains("storage limit") && refused.contains("uploaded to the bucket");
     ensure!(says_why, "{refused}");
     sleep(OUTAGE.saturating_sub(begun.elapsed()));
     let lag = metric(stage, "klamm_bucket_lag_seconds")?;

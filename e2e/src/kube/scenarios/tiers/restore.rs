@@ -56,7 +56,7 @@ pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
     let lost = lost(&written, &log(stage)?)?;
     reads(stage, 10, &["--exit-at-end"])?;
     let logs = stage.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
-    ensure!(logs.contains("a topic is back from the bucket"), "nobody says what is back");
+    ensure!(logs.contains("restored a topic from the bucket"), "nobody says what is back");
     stage.figure("restored_s", took.as_secs_f64());
     stage.figure("lost_s", lost.as_secs_f64());
     ensure!(lost <= LAG + COPY, "what had come within {lost:?} is lost");
@@ -102,9 +102,12 @@ fn is_taken_over(stage: &Stage<'_>, other: &Stage<'_>, declared: &str) -> Result
     other.apply(declared)?;
     other.until_ready(KIND, "demo", "True", RESTORED)?;
     ensure!(log(other)? == log(stage)?, "it has other records");
-    until_told(stage, "demo", &["False BucketFails", "the bucket is that one's"])?;
+    until_told(stage, "demo", &["False BucketFails", "that instance owns the bucket"])?;
     let logs = stage.kubectl(&["logs", "-l", "klamm.io/cluster=demo", "--tail=-1"])?;
-    ensure!(logs.contains("nothing is copied to the bucket"), "no broker says so in its log");
+    ensure!(
+        logs.contains("deletions from the bucket are suspended"),
+        "no broker says so in its log"
+    );
     Ok(())
 }
 
