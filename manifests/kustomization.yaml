@@ -1,4 +1,4 @@
-# All that Helm would install, without Helm: kubectl apply --server-side -k manifests
+# Installs the CRDs and the operator without Helm: kubectl apply --server-side -k manifests
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# One topic of orders, and three services that each read all of it, on one broker.
+# One broker with a topic of orders and three consumer groups.
 #
 #   klamm up -f manifests/laptop.yaml
 apiVersion: klamm.io/v1alpha1

@@ -1,5 +1,5 @@
-# Lets inventory-service read every order again: once, as soon as its members have left.
-# Another rewind needs another token.
+# Resets the offsets of inventory-service so that it reads every order again. The reset runs once, as soon as the group
+# has no members. To run it again, change the token.
 apiVersion: klamm.io/v1alpha1
 kind: ConsumerGroup
 metadata: {name: inventory-service}

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: klamm-crds
-description: Cluster, Topic and ConsumerGroup of Klamm, and the policy that protects Clusters from deletion.
+description: Klamm's Cluster, Topic and ConsumerGroup CRDs, and admission policies for deletion protection.
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

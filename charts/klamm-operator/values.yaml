@@ -1,67 +1,67 @@
 image:
-  # -- Repository of the image, for operator and brokers alike
+  # -- Image repository for the operator and the brokers
   repository: klamm
-  # -- Tag; the chart's appVersion if empty
+  # -- Image tag. Defaults to the chart's appVersion
   tag: ""
-  # -- When the image is pulled
+  # -- Image pull policy
   pullPolicy: IfNotPresent
-# -- Names of Secrets with which the image is pulled
+# -- Names of image pull Secrets
 imagePullSecrets: []
-# -- How many operators run; one of them writes, the others wait for its lease
+# -- Number of operator replicas. One is elected leader and the others stand by
 replicas: 1
-# -- Namespaces whose resources are reconciled. All of them if empty; else rights are given there only. Each belongs to one
-# release: two that look at it undo each other's work
+# -- Namespaces to watch; empty means all. If set, RBAC permissions are granted only in these namespaces. Two releases
+# must not watch the same namespace, or they undo each other's changes
 watchNamespaces: []
-# -- Whether an uninstall lets Topics and ConsumerGroups go, so that they and their namespaces can be deleted when no
-# operator follows their deletion policies any more
+# -- Remove the finalizers from Topics and ConsumerGroups on uninstall, so that they and their namespaces can be deleted
+# without the operator
 releaseOnUninstall: true
-# -- Log levels, such as info or operator=debug,info
+# -- Log filter, for example `info` or `operator=debug,info`
 logLevel: info
 resources:
   requests: {cpu: 50m, memory: 32Mi}
-  # About 11 MiB for each thousand Topics; who reaches it is killed again and again.
+  # Allow about 11 MiB per 1,000 Topics. If the limit is too low, the operator is repeatedly OOM-killed.
   limits: {memory: 512Mi}
 serviceAccount:
   # -- Annotations of the service account
   annotations: {}
-# -- Further labels of the pods
+# -- Additional labels for the operator pods
 podLabels: {}
-# -- Further annotations of the pods
+# -- Additional annotations for the operator pods
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
 monitoring:
-  # -- Whether Prometheus' operator is told what to scrape and when to alert, and Grafana gets dashboards; `auto` is
-  # where that operator is installed
+  # -- Create the PodMonitor, PrometheusRule and Grafana dashboards. `auto` creates them if the Prometheus Operator is
+  # installed
   enabled: auto
-  # -- Annotations by which a Prometheus without an operator finds this one's metrics; those of brokers always have them
+  # -- Add Prometheus scrape annotations to the operator pods. Broker pods always have them
   annotations: true
-  # -- Further labels of what is made for monitoring, such as the `release` that a Prometheus looks for
+  # -- Additional labels for the monitoring resources, such as the `release` label that Prometheus selects on
   labels: {}
   podMonitor:
-    # -- Whether there is a PodMonitor for operator and brokers, in all namespaces where they may be
+    # -- Create a PodMonitor for the operator and for brokers in all watched namespaces
     enabled: true
-    # -- How often metrics are read
+    # -- Scrape interval
     interval: 30s
   rules:
-    # -- Whether there is a PrometheusRule with what is recorded and alerted on
+    # -- Create a PrometheusRule with recording and alerting rules
     enabled: true
-    # -- What stands before `docs/runbooks/` in the links of alerts, such as https://example.org/klamm/
+    # -- URL prefix for the `docs/runbooks/` links in alerts, for example https://example.org/klamm/
     runbooks: ""
   dashboards:
-    # -- Whether there is a ConfigMap with the dashboards
+    # -- Create a ConfigMap with the Grafana dashboards
     enabled: true
-    # -- The label by which Grafana's sidecar finds it
+    # -- Label that the Grafana sidecar uses to discover the ConfigMap
     label: grafana_dashboard
-    # -- The value of that label
+    # -- Value of the discovery label
     labelValue: "1"
     # -- Annotations of the ConfigMap, such as the sidecar's `grafana_folder`
     annotations: {}
   keda:
-    # -- Where KEDA asks for the lag
+    # -- URL of the Prometheus server that KEDA queries for consumer lag
     prometheus: http://prometheus-operated.monitoring.svc:9090
-    # -- Deployments of consumers that KEDA is to scale by their group's lag in a topic: `deployment`, `namespace`,
-    # `cluster`, `group`, `topic`, `maxReplicas`, and maybe `recordsPerReplica` (1000) and `clusterNamespace`
+    # -- Consumer Deployments that KEDA scales by group lag. Each entry requires `deployment`, `namespace`, `cluster`,
+    # `group`, `topic` and `maxReplicas`; `recordsPerReplica` (default 1000) and `clusterNamespace` are optional
     consumers: []

@@ -22,10 +22,10 @@ import (
 const topic = "order-placed"
 
 var (
-	broker  = flag.String("broker", "localhost:9092", "where a broker listens")
-	orders  = flag.Int("orders", 1000, "how many orders are placed")
-	groups  = flag.String("groups", "inventory-service,notification-service,analytics-service", "who reads them")
-	timeout = flag.Duration("timeout", 2*time.Minute, "how long it may take")
+	broker  = flag.String("broker", "localhost:9092", "bootstrap broker address")
+	orders  = flag.Int("orders", 1000, "number of orders to produce")
+	groups  = flag.String("groups", "inventory-service,notification-service,analytics-service", "comma-separated consumer groups")
+	timeout = flag.Duration("timeout", 2*time.Minute, "overall timeout")
 )
 
 func main() {

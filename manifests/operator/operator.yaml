@@ -51,7 +51,7 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Whether a machine is lost, and a volume with it.
+  # To detect a lost node and the volumes on it.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list]
@@ -74,7 +74,7 @@ subjects:
   - {kind: ServiceAccount, name: klamm-operator, namespace: klamm-system}
 
 ---
-# Who of several operators writes.
+# Leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -159,7 +159,7 @@ spec:
             - {name: http, containerPort: 9644}
           livenessProbe:
             httpGet: {path: /livez, port: http}
-            # One that is busy is not dead: the next one would have all of it to do again.
+            # Tolerate a busy operator: after a restart it would have to redo all its work.
             timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}

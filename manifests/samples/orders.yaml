@@ -1,5 +1,5 @@
-# One topic of orders, and three services that each read all of it, on three brokers: the smallest Cluster that
-# survives the loss of a machine.
+# Three brokers with a topic of orders and three consumer groups. This is the smallest Cluster that survives the loss of
+# a node.
 #
 #   kubectl apply -f manifests/samples/            on Kubernetes
 #   klamm up -f manifests/samples/orders.yaml      on a laptop

@@ -43,7 +43,7 @@ fn readme(chart: &str, values: &str) -> String {
     };
     let (name, about, kubernetes) = (field("name"), field("description"), field("kubeVersion"));
     let mut text = format!(
-        "# {name}\n\n{about}\n\nNeeds Kubernetes {}.\n\n```sh\nhelm install {name} charts/{name} --namespace \
+        "# {name}\n\n{about}\n\nRequires Kubernetes {}.\n\n```sh\nhelm install {name} charts/{name} --namespace \
          klamm-system --create-namespace\n```\n",
         format_args!(
             "{} or later",
@@ -52,11 +52,11 @@ fn readme(chart: &str, values: &str) -> String {
     );
     let rows = described(values);
     if !rows.is_empty() {
-        text += "\n## Values\n\n| Value | Default | |\n| --- | --- | --- |\n";
+        text += "\n## Values\n\n| Value | Default | Description |\n| --- | --- | --- |\n";
         let row = |it: &Described| format!("| `{}` | `{}` | {} |\n", it.name, it.default, it.about);
         text.extend(rows.iter().map(row));
     }
-    text + "\nWritten from `Chart.yaml` and `values.yaml`: `KLAMM_UPDATE=1 cargo test -p xtask charts`.\n"
+    text + "\nGenerated from `Chart.yaml` and `values.yaml`: `KLAMM_UPDATE=1 cargo test -p xtask charts`.\n"
 }
 
 #[cfg(test)]

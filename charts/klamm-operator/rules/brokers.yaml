@@ -38,11 +38,9 @@ groups:
         keep_firing_for: 2m
         labels: {severity: critical}
         annotations:
-          summary: >-
-            Partitions of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} can be neither written nor read:
-            {{ $value }}
+          summary: Cluster {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has {{ $value }} offline partition(s)
           description: >-
-            All brokers that have their records are away. Clients fail until one of them is back.
+            No eligible replica is available to lead them. Produce and fetch requests fail until one is back.
           runbook_url: docs/runbooks/partitions-offline.md
 
       - alert: KlammPartitionsUnderMinIsr
@@ -51,11 +49,10 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Partitions of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} refuse what producers write:
-            {{ $value }}
+            Cluster {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has {{ $value }} partition(s) under min ISR
           description: >-
-            Fewer replicas are in sync than min.insync.replicas asks for, so nothing can be acknowledged safely.
-            Consumers read on.
+            Fewer replicas are in sync than min.insync.replicas, so writes with acks=all are rejected. Consumers can
+            still read.
           runbook_url: docs/runbooks/partitions-under-min-isr.md
 
       # A cluster that is just being formed has had no election yet. If all brokers are away, nobody tells anything:
@@ -71,10 +68,10 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Nobody controls {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+          summary: Cluster {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has no active controller
           description: >-
-            A majority of the voters is away, or they cannot reach each other. Leaders stop to take records within
-            seconds, nobody takes over from a broker that fails, and topics cannot be changed.
+            A majority of the quorum voters are down or cannot reach each other. Leaders stop accepting writes within
+            seconds, failover does not work, and topics cannot be changed.
           runbook_url: docs/runbooks/quorum.md
 
       # The rest waits while a broker is taken away in order, one at a time and only if the others can do without it.
@@ -86,9 +83,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            Brokers of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} have not been heard of for five
-            minutes: {{ $value }}
-          description: They are not being restarted. The others do their work, and the next loss may stop producers.
+            Cluster {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has had {{ $value }} broker(s) down for 5
+            minutes
+          description: >-
+            The brokers are fenced and no planned restart is in progress. Another failure may block producers.
           runbook_url: docs/runbooks/broker-missing.md
 
       # Each time it is back before anybody misses it. Who is restarted in order gets a new pod, and a new series.
@@ -98,9 +96,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
-            has ended and begun anew {{ $value }} times within an hour
-          description: Nobody asked for that. Something ends it, such as too little memory or a disk that fails.
+            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has
+            restarted {{ $value }} times in the last hour
+          description: These restarts were not planned. Common causes are running out of memory and a failing disk.
           runbook_url: docs/runbooks/broker-restarts.md
 
       - alert: KlammPartitionsUnderReplicated
@@ -111,9 +109,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            Partitions of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} lack a replica that is in sync:
-            {{ $value }}
-          description: A follower is away, or too slow to keep up. Nothing is lost, but there is less left to lose.
+            Cluster {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has {{ $value }} under-replicated
+            partition(s)
+          description: A follower is down or cannot keep up. No data is lost, but redundancy is reduced.
           runbook_url: docs/runbooks/partitions-under-replicated.md
 
       - alert: KlammRestartStuck
@@ -122,9 +120,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            Broker {{ $labels.broker }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has been out of
-            service for half an hour
-          description: It was taken away in order, and lacks something still. No other can be restarted meanwhile.
+            The restart of broker {{ $labels.broker }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has not
+            finished after 30 minutes
+          description: >-
+            The restarted broker has not come back or has not caught up. No other broker can be restarted until it does.
           runbook_url: docs/runbooks/change-stuck.md
 
       # Where nothing is decided, one that is dead lacks nothing. If it is a controller only, nobody else misses it.
@@ -139,9 +138,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            Node {{ $labels.voter }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} does not follow the
-            quorum
-          description: It votes on the metadata, and does not answer or keep up. The quorum bears one loss less.
+            Quorum voter {{ $labels.voter }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is unreachable or
+            lagging
+          description: The metadata quorum still works but tolerates one fewer failure.
           runbook_url: docs/runbooks/quorum.md
 
       - alert: KlammStorageAlmostFull
@@ -150,9 +149,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Broker {{ $labels.broker }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has filled
-            {{ $value | humanizePercentage }} of what it may store
-          description: At 100 % it refuses what producers write. Reads go on.
+            Storage of broker {{ $labels.broker }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is
+            {{ $value | humanizePercentage }} full
+          description: At 100% the broker rejects produce requests. Consumers can still read.
           runbook_url: docs/runbooks/storage-full.md
 
       # With six hours behind it: a new broker, or one with a new disk, is filled by the others.
@@ -166,9 +165,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            Broker {{ $labels.broker }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is full within a day
+            Broker {{ $labels.broker }} of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is predicted to run
+            out of storage within 24 hours
           description: >-
-            {{ $value | humanizePercentage }} of what it may store is used, and grows as fast as in the last six hours.
+            Storage is {{ $value | humanizePercentage }} full. The prediction is based on growth over the last 6 hours.
           runbook_url: docs/runbooks/storage-full.md
 
       # Filling a new disk may keep a slow one busy for a minute.
@@ -179,10 +179,10 @@ groups:
         annotations:
           summary: >-
             The disk of {{ $labels.pod }} ({{ $labels.instance }}) of
-            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} does not answer
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is not responding
           description: >-
-            It has been asked to store records {{ $value | humanizeDuration }} ago. What is acknowledged meanwhile is in
-            the memory of several machines and, if all their disks do so, nowhere else.
+            A flush has been running for {{ $value | humanizeDuration }}. If the disks of all replicas hang, records
+            acknowledged in the meantime exist only in memory.
           runbook_url: docs/runbooks/disk-hangs.md
 
       - alert: KlammLogsOffline
@@ -191,9 +191,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
-            could not open some logs: {{ $value }}
-          description: Their partitions have a replica less, until the broker gets a sound disk.
+            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has
+            {{ $value }} offline log(s)
+          description: >-
+            The broker could not open these logs. Their partitions have one replica fewer until the disk is repaired or
+            replaced.
           runbook_url: docs/runbooks/records-damaged.md
 
       - alert: KlammRecordsDamaged
@@ -203,9 +205,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
-            has met damaged records
-          description: They were served to nobody. The disk or the bucket that they are in may damage more.
+            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has
+            detected corrupt data
+          description: >-
+            Records on disk or in the bucket are corrupt or missing. They were not served to clients. The storage may be
+            failing.
           runbook_url: docs/runbooks/records-damaged.md
 
       # The controller that had to choose has often just started: then its first sample counts, which is no increase.
@@ -219,9 +223,11 @@ groups:
           ) > 0
         labels: {severity: critical}
         annotations:
-          summary: Partitions of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} may have lost records
+          summary: >-
+            An unclean leader election in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} may have lost records
           description: >-
-            Within the last hour some got a leader that may have lacked what was acknowledged: nobody else was left.
+            In the last hour, a replica that may lack acknowledged records became leader because no replica known to
+            have all of them was available.
           runbook_url: docs/runbooks/unclean-election.md
 
       - alert: KlammRequestsFail
@@ -233,9 +239,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $value | humanizePercentage }} of the {{ $labels.api }} requests to
-            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} fail
-          description: The brokers do not do what they should, or not in time. This is no fault of the clients.
+            {{ $value | humanizePercentage }} of {{ $labels.api }} requests to
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} are failing
+          description: The requests fail with broker errors or timeouts. Client errors are not counted.
           runbook_url: docs/runbooks/requests-fail.md
 
       - alert: KlammOpenFilesNearLimit
@@ -245,9 +251,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
-            has almost as many files and connections open as it may
-          description: Then it takes no more clients, and cannot begin new segments.
+            {{ $labels.pod }} ({{ $labels.instance }}) of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is
+            using over 90% of its file descriptor limit
+          description: At the limit, the broker cannot accept connections or create segments.
           runbook_url: docs/runbooks/open-files.md
 
       # By kind: what fails is asked seldom, so reads that go well would hide that nothing can be written.
@@ -261,9 +267,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The bucket of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} fails
-            {{ $value | humanizePercentage }} of one kind of requests
-          description: Old records cannot be read, or new ones stay on disks until those are full.
+            Object storage requests of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} are failing
+            ({{ $value | humanizePercentage }} of the worst-affected request kind)
+          description: Tiered records cannot be read, or segments cannot be uploaded and will fill the local disks.
           runbook_url: docs/runbooks/bucket.md
 
       # Late is what its topic's own settings say. A topic that goes there for the first time brings old records along:
@@ -276,9 +282,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The bucket of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} lacks records that should have been
-            there {{ $value | humanizeDuration }} ago
-          description: Brokers write faster than they copy, or copy nothing. What is not there stays on disks.
+            Tiered storage uploads of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} are
+            {{ $value | humanizeDuration }} overdue
+          description: >-
+            Uploads have stopped or cannot keep up with producers. Segments stay on local disk until they are uploaded.
           runbook_url: docs/runbooks/bucket.md
 
       # The oldest record that is unread is the same as half an hour ago: each second makes it a second older.
@@ -294,10 +301,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The group {{ $labels.group }} does not get on with {{ $labels.topic }} in
+            Consumer group {{ $labels.group }} is making no progress on topic {{ $labels.topic }} in
             {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
           description: >-
-            It has members, and the oldest record that it has yet to read is {{ $value | humanizeDuration }} old.
+            The group has members, but its oldest unconsumed record has not changed for 30 minutes and is
+            {{ $value | humanizeDuration }} old.
           runbook_url: docs/runbooks/group-behind.md
 
       # A member that finds its next record gone goes on with another one, and its next commit ends this.
@@ -310,8 +318,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            Records of {{ $labels.topic }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} were deleted before
-            the group {{ $labels.group }} had read them: {{ $value }}
+            {{ $value }} record(s) of topic {{ $labels.topic }} in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} were deleted before group {{ $labels.group }}
+            consumed them
           description: >-
-            It has members, and is further behind than the topic's retention allows for. More will be deleted.
+            The group has members, but its lag exceeds the topic's retention. It will miss more records unless it
+            catches up.
           runbook_url: docs/runbooks/group-misses-records.md

@@ -198,6 +198,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: shop, klamm_io_cluster: demo}
             exp_annotations:
-              summary: "Partitions of shop/demo can be neither written nor read: 5"
-              description: All brokers that have their records are away. Clients fail until one of them is back.
+              summary: Cluster shop/demo has 5 offline partition(s)
+              description: >-
+                No eligible replica is available to lead them. Produce and fetch requests fail until one is back.
               runbook_url: docs/runbooks/partitions-offline.md

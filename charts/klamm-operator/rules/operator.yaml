@@ -14,10 +14,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            No operator of the release {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has done its
-            work for ten minutes
+            Release {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has had no active operator for 10
+            minutes
           description: >-
-            Brokers serve on. What is declared is not carried out, and nobody restarts, empties or replaces a broker.
+            Brokers keep running, but resources are not reconciled and no broker is restarted, drained or replaced.
           runbook_url: docs/runbooks/operator.md
 
       # KlammNoController says so sooner, but not of pods that wait for a machine: those have no address to be asked at.
@@ -37,8 +37,9 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: No broker of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has answered for ten minutes
-          description: Clients are refused, though the Cluster is to run. Its condition Ready says why it does not.
+          summary: No broker of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has responded for 10 minutes
+          description: >-
+            The Cluster should be running but is unavailable to clients. See its Ready condition for the cause.
           runbook_url: docs/runbooks/cluster-not-ready.md
 
       # What was put to sleep, is kept stopped or is being deleted is as its owner wants it. The others serve meanwhile:
@@ -51,8 +52,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.resource }} has not been ready for ten minutes"
-          description: Fewer brokers serve than were asked for. Its condition Ready says why.
+          summary: >-
+            {{ $labels.resource }} has not been ready for 10 minutes
+          description: Fewer brokers are ready than the spec requests. See the Ready condition for the cause.
           runbook_url: docs/runbooks/cluster-not-ready.md
 
       - alert: KlammStalled
@@ -60,8 +62,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.resource }} needs a person: {{ $labels.reason }}"
-          description: It cannot become what it is declared to be. Its condition Stalled says what is in the way.
+          summary: >-
+            {{ $labels.resource }} is stalled: {{ $labels.reason }}
+          description: >-
+            The resource cannot reach its desired state without intervention. See its Stalled condition for the cause.
           runbook_url: docs/runbooks/stalled.md
 
       - alert: KlammRolloutBlocked
@@ -69,8 +73,9 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.resource }} has brokers to restart, and none can be missed for half an hour now"
-          description: The others could not do without one. They run on with what was declared before.
+          summary: The rolling restart of {{ $labels.resource }} has been blocked for 30 minutes
+          description: >-
+            No remaining broker can be restarted safely. Those brokers keep running with their previous configuration.
           runbook_url: docs/runbooks/change-stuck.md
 
       # Brokers that leave give away what they hold first, and terabytes take their time.
@@ -79,16 +84,16 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "A change of {{ $labels.resource }} has not come to an end for six hours"
-          description: Brokers start, restart or leave, and something keeps them from being done with it.
+          summary: A change to {{ $labels.resource }} has not finished after 6 hours
+          description: Brokers are still starting, restarting or draining. See the Reconciling condition for details.
           runbook_url: docs/runbooks/change-stuck.md
 
       - alert: KlammReconcileStuck
         expr: time() - max by (resource) (klamm_operator_reconcile_start_time_seconds) > 900
         labels: {severity: warning}
         annotations:
-          summary: The operator has looked at {{ $labels.resource }} for {{ $value | humanizeDuration }}
-          description: That takes seconds usually. What belongs to the same Cluster waits behind it.
+          summary: A reconcile of {{ $labels.resource }} has been running for {{ $value | humanizeDuration }}
+          description: A reconcile normally takes seconds. Other resources of the same Cluster are queued behind it.
           runbook_url: docs/runbooks/operator.md
 
       - alert: KlammOperatorBlind
@@ -96,8 +101,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The operator cannot see some kinds of resources: {{ $value }}"
-          description: A right is missing, or the kinds were not installed. What they are about is left as it is.
+          summary: The operator has {{ $value }} failing watch(es)
+          description: An RBAC permission or a CRD is missing. The affected resources are not reconciled.
           runbook_url: docs/runbooks/operator.md
 
       # By the limits that the resource itself declares.
@@ -107,6 +112,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.resource }} is behind: {{ $labels.reason }}"
-          description: It has more to read than its resource allows for, or does not get on.
+          summary: >-
+            {{ $labels.resource }} is lagging: {{ $labels.reason }}
+          description: The group exceeds the lag limits in its ConsumerGroup resource, or is making no progress.
           runbook_url: docs/runbooks/group-behind.md

@@ -64,9 +64,9 @@ tests:
               namespace: klamm-system
               app_kubernetes_io_instance: klamm-operator
             exp_annotations:
-              summary: No operator of the release klamm-system/klamm-operator has done its work for ten minutes
+              summary: Release klamm-system/klamm-operator has had no active operator for 10 minutes
               description: >-
-                Brokers serve on. What is declared is not carried out, and nobody restarts, empties or replaces a broker.
+                Brokers keep running, but resources are not reconciled and no broker is restarted, drained or replaced.
               runbook_url: docs/runbooks/operator.md
 
   # One operator follows another; a Cluster rolls for an hour, one hibernates, one starts.

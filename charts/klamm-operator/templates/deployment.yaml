@@ -45,7 +45,7 @@ spec:
             - {name: http, containerPort: 9644}
           livenessProbe:
             httpGet: {path: /livez, port: http}
-            # One that is busy is not dead: the next one would have all of it to do again.
+            # Tolerate a busy operator: after a restart it would have to redo all its work.
             timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}

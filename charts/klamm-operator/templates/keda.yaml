@@ -1,7 +1,7 @@
 {{- $keda := .Values.monitoring.keda }}
 {{- range $keda.consumers }}
 ---
-# A consumer group that grows with what it has yet to read, by KEDA and the Prometheus that watches the brokers.
+# Scales a consumer Deployment by its group's lag, which KEDA reads from Prometheus.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
@@ -10,16 +10,16 @@ metadata:
   labels: {{- include "klamm.monitoringLabels" $ | nindent 4 }}
 spec:
   scaleTargetRef: {name: {{ .deployment | quote }}}
-  # One always reads: without a member there may be no commit, and without one nobody knows the lag.
+  # Keep one consumer running: lag is unknown until the group has committed an offset.
   minReplicaCount: 1
   maxReplicaCount: {{ .maxReplicas | int }}
   triggers:
     - type: prometheus
       metadata:
         serverAddress: {{ $keda.prometheus | quote }}
-        # One broker tells it; two jobs may scrape that one.
+        # One broker reports the lag, but two jobs may scrape it.
         query: {{ printf "max(klamm_group_lag_records{namespace=%q,klamm_io_cluster=%q,group=%q,topic=%q})" (.clusterNamespace | default .namespace) .cluster .group .topic | quote }}
         threshold: {{ .recordsPerReplica | default 1000 | int | quote }}
-        # While a partition has no leader the lag is not known, which is not that there is none.
+        # Lag is unknown, not zero, while a partition has no leader.
         ignoreNullValues: "false"
 {{- end }}

@@ -2,7 +2,7 @@
 {{- $name := include "klamm.name" . }}
 {{- $monitoring := .Values.monitoring }}
 {{- if $monitoring.podMonitor.enabled }}
-# Brokers come and go, in any namespace that the operator looks at. Their series say of which Cluster they are.
+# Scrapes brokers in all watched namespaces and labels each series with its Cluster.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

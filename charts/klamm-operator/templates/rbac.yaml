@@ -8,7 +8,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 ---
-# Who of several operators writes.
+# Leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -55,7 +55,7 @@ metadata:
   name: {{ include "klamm.name" . }}
   labels: {{- include "klamm.labels" . | nindent 4 }}
 rules: {{- include "klamm.rules" . | nindent 2 }}
-  # Whether a machine is lost, and a volume with it.
+  # To detect a lost node and the volumes on it.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list]

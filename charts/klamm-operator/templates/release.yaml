@@ -1,7 +1,7 @@
 {{- if .Values.releaseOnUninstall }}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-# After the operator is gone nothing follows deletion policies any more: Topics and ConsumerGroups are let go, or they,
-# and the namespaces that they are in, could not be deleted. Brokers run on.
+# On uninstall, removes the finalizers from Topics and ConsumerGroups. Otherwise they and their namespaces could not be
+# deleted. Brokers keep running.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,4 +1,4 @@
-# `helm test`: the resources are served, the operator's rights are given, and one operator leads.
+# `helm test`: checks that the CRDs are installed, the operator has its permissions, and a leader is elected.
 apiVersion: v1
 kind: Pod
 metadata:

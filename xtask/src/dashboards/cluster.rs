@@ -17,9 +17,9 @@ const IS_SAFE: &str = "
     or vector(4)";
 const SAFETY: &[Step] = &[
     (0.0, "green", "yes"),
-    (1.0, "orange", "until the next loss"),
+    (1.0, "orange", "degraded"),
     (2.0, "red", "no"),
-    (4.0, "red", "nobody answers"),
+    (4.0, "red", "no data"),
 ];
 
 /// Of what brokers may store, how much they do.
@@ -32,7 +32,7 @@ pub(super) fn dashboard() -> Dashboard {
     Dashboard {
         name: "cluster",
         title: "Klamm / Cluster",
-        about: "Is it safe, what does it carry, and what limits it.",
+        about: "Cluster health, throughput and resource usage.",
         of: super::OF_CLUSTER,
         variables: super::CLUSTER,
         rows: vec![safety(), load(), requests(), brokers(), replication(), disks(), bucket()],
@@ -42,85 +42,85 @@ pub(super) fn dashboard() -> Dashboard {
 fn safety() -> Row {
     let panels = vec![
         Panel::tile(
-            "Am I safe?",
+            "Cluster healthy",
             "short",
-            "No: clients are refused, or nobody would take over from a broker. Until the next loss: a broker or a replica is \
-             away. Yes: neither.",
+            "No: partitions are offline or under min ISR, or there is no active controller. \
+             Degraded: a broker or voter is down, or a replica is out of sync.",
             IS_SAFE,
         )
         .judged(SAFETY),
         Panel::tile(
             "Offline partitions",
             "short",
-            "Partitions that can neither be written nor read: all brokers that have them are away.",
+            "Partitions without a leader. They cannot be written or read.",
             "max(klamm_cluster_offline_partitions{of})",
         )
         .judged(NONE),
         Panel::tile(
             "Under min ISR",
             "short",
-            "Partitions with fewer replicas in sync than min.insync.replicas asks for.",
+            "Partitions with fewer in-sync replicas than min.insync.replicas.",
             "sum(klamm_under_min_isr_partitions{of})",
         )
         .judged(NONE),
         Panel::tile(
             "Under-replicated",
             "short",
-            "Partitions of which a replica is not in sync. In a restart that is usual.",
+            "Partitions with an out-of-sync replica. Expected during a restart.",
             "sum(klamm_under_replicated_partitions{of})",
         )
         .judged(FEW),
         Panel::tile(
-            "Brokers away",
+            "Fenced brokers",
             "short",
-            "Brokers that the controller does not hear.",
+            "Brokers that the controller has fenced, usually after missed heartbeats.",
             "max(klamm_cluster_brokers{of,state=\"fenced\"})",
         )
         .judged(FEW),
         Panel::tile(
             "Fullest disk",
             "percentunit",
-            "Of what a broker may store. At 100 % it refuses what producers write.",
+            "Highest storage usage of any broker. At 100% the broker rejects produce requests.",
             &["max(", STORED, ")"].concat(),
         )
         .judged(SHARE),
         Panel::tile(
             "Largest group lag",
             "s",
-            "Age of the oldest record that a group has yet to read.",
+            "Age of the oldest record that a group has not consumed.",
             "max(klamm_group_lag_seconds{of})",
         ),
         Panel::tile(
             "Alerts",
             "short",
-            "Alerts of brokers that fire now, if Prometheus has their rules.",
+            "Broker alerts that are firing. Requires the chart's Prometheus rules.",
             "count(ALERTS{of,alertstate=\"firing\"}) or vector(0)",
         )
         .judged(FEW),
     ];
-    Row { title: "Am I safe?", panels }
+    Row { title: "Cluster healthy", panels }
 }
 
 fn load() -> Row {
     let panels = vec![
         Panel::lines(
-            "From producers",
+            "Bytes in",
             "Bps",
-            "What is written, as it is stored. Copies on other brokers do not count.",
+            "Bytes produced, as stored. Excludes replication.",
             "broker {{broker}}",
             rate_by_broker("klamm_topic_received_bytes_total"),
         ),
         Panel::lines(
-            "To consumers",
+            "Bytes out",
             "Bps",
-            "What is read.",
+            "Bytes sent to consumers.",
             "broker {{broker}}",
             rate_by_broker("klamm_topic_sent_bytes_total"),
         ),
         Panel::lines(
-            "Copied from other brokers",
+            "Replication bytes in",
             "Bps",
-            "What followers fetch. More than producers write: somebody catches up, or is filled.",
+            "Bytes fetched by followers. Rises while a replica catches up or is reassigned.",
             "broker {{broker}}",
             rate_by_broker("klamm_replication_received_bytes_total"),
         ),
@@ -135,43 +135,43 @@ fn requests() -> Row {
         Panel::lines(
             "Latency, p99",
             "s",
-            "99 of 100 requests take less. Waiting for records does not count.",
+            "99th percentile of request latency. Excludes the time a Fetch waits for records.",
             "{{api}}",
             slowest,
         ),
         Panel::lines(
             "Requests",
             "reqps",
-            "What clients and brokers ask.",
+            "Request rate of the eight busiest APIs, from clients and brokers.",
             "{{api}}",
             ["topk(8, sum by (api) (", &rate("klamm_requests_total"), "))"].concat(),
         ),
         Panel::lines(
-            "Requests that fail",
+            "Request errors",
             "reqps",
-            "`retriable`: clients try again, as in a restart. `refused`: they asked for what cannot be. `failed`: brokers did \
-             not do what they should.",
+            "`retriable`: clients retry, for example during a restart. `refused`: invalid \
+             requests. `failed`: broker errors and timeouts.",
             "{{class}}",
             ["sum by (class) (", &rate("klamm_request_errors_total"), ")"].concat(),
         ),
         Panel::lines(
-            "Memory of requests",
+            "Request memory",
             "percentunit",
-            "Of what they may hold. At 100 % clients wait.",
+            "Share of the request memory limit in use. At 100% new requests wait.",
             "broker {{broker}}",
             by_broker("klamm_request_memory_bytes{of} / klamm_request_memory_limit_bytes{of}"),
         ),
         Panel::lines(
             "Connections",
             "short",
-            "Connections that are open, those of other brokers among them.",
+            "Open connections, including those from other brokers.",
             "broker {{broker}}",
             by_broker("klamm_connections{of}"),
         ),
         Panel::lines(
             "Connections refused",
             "cps",
-            "Closed or not let in, by reason.",
+            "Connections that the broker rejected or closed, by reason.",
             "{{reason}}",
             ["sum by (reason) (", &rate("klamm_connections_refused_total"), ")"].concat(),
         ),
@@ -184,39 +184,39 @@ fn brokers() -> Row {
         klamm_broker_info{of} * on (namespace, pod, instance) group_left (version)
         max by (namespace, pod, instance, version) (klamm_build_info{of}))";
     let panels = vec![
-        Panel::table("Who is who", "short", "The brokers that are heard of now.", "", who),
+        Panel::table("Broker list", "short", "Brokers that currently report metrics.", "", who),
         Panel::lines(
-            "Partitions led",
+            "Leader count",
             "short",
-            "Equal shares are best. After restarts they come back by themselves.",
+            "Partitions led by each broker. Leadership rebalances automatically after a restart.",
             "broker {{broker}}",
             by_broker("klamm_leaders{of}"),
         ),
         Panel::lines(
             "Memory",
             "bytes",
-            "What the process has for its own. The page cache comes on top.",
+            "Resident memory, excluding the page cache.",
             "broker {{broker}}",
             by_broker("klamm_process_resident_memory_bytes{of}"),
         ),
         Panel::lines(
-            "Cores busy",
+            "CPU usage",
             "short",
-            "Cores that are busy.",
+            "CPU usage in cores.",
             "broker {{broker}}",
             rate_by_broker("klamm_process_cpu_seconds_total"),
         ),
         Panel::lines(
-            "Files and sockets",
+            "File descriptors",
             "percentunit",
-            "Of how many may be open.",
+            "Open file descriptors as a share of the limit.",
             "broker {{broker}}",
             by_broker("klamm_process_open_fds{of} / klamm_process_max_fds{of}"),
         ),
         Panel::lines(
             "Ready",
             "short",
-            "1 while clients are to come to a broker.",
+            "1 while the broker is ready to serve clients.",
             "broker {{broker}}",
             by_broker("klamm_ready{of}"),
         ),
@@ -228,46 +228,46 @@ fn replication() -> Row {
     let grown = |counter: &str| ["sum(increase(", counter, "{of}[$__rate_interval]))"].concat();
     let panels = vec![
         Panel::lines(
-            "Replicas that fall behind",
+            "ISR changes",
             "short",
-            "How many were in sync no more, and how many have caught up.",
-            "fell behind",
+            "Replicas that left or joined an ISR.",
+            "shrinks",
             grown("klamm_isr_shrinks_total"),
         )
-        .and("caught up", grown("klamm_isr_expands_total")),
+        .and("expands", grown("klamm_isr_expands_total")),
         Panel::lines(
-            "New leaders",
+            "Leader elections",
             "short",
-            "How many partitions got another leader.",
+            "Partition leader changes. An unclean election may lose records.",
             "all",
             grown("klamm_leader_elections_total"),
         )
-        .and("that may lack records", grown("klamm_unclean_leader_elections_total")),
+        .and("unclean", grown("klamm_unclean_leader_elections_total")),
         Panel::lines(
-            "Partitions that move",
+            "Reassignments",
             "short",
-            "To other brokers, or to more replicas.",
+            "Partitions that are moving to other brokers or changing replication factor.",
             "partitions",
             "max(klamm_cluster_reassigning_partitions{of})",
         ),
         Panel::lines(
-            "Records that followers lack",
+            "Follower lag",
             "short",
-            "Of the follower that is furthest behind a partition led there.",
+            "Maximum follower lag in records, by leader.",
             "broker {{broker}}",
             by_broker("klamm_replica_lag_records{of}"),
         ),
         Panel::lines(
-            "Entries that voters lack",
+            "Voter lag",
             "short",
-            "Of the metadata log. A majority has to follow.",
+            "Metadata log entries by which each voter lags. A majority must keep up.",
             "node {{voter}}",
             "max by (voter) (klamm_quorum_voter_lag_entries{of})",
         ),
         Panel::lines(
-            "Elections of a controller",
+            "Controller elections",
             "short",
-            "How many there were, ever. Each takes a second or less.",
+            "The quorum term, which increases with each controller election.",
             "elections",
             "max(klamm_quorum_term{of})",
         ),
@@ -282,7 +282,7 @@ fn disks() -> Row {
         Panel::lines(
             "Storage used",
             "percentunit",
-            "Of what a broker may store.",
+            "Log size as a share of the broker's storage limit or available disk space.",
             "broker {{broker}}",
             by_broker(&["(", STORED, ")"].concat()),
         )
@@ -290,14 +290,14 @@ fn disks() -> Row {
         Panel::lines(
             "Flush time, p99",
             "s",
-            "Time until what was written is on disk for good. What is acknowledged after that waits for it.",
+            "Time to flush (fsync) data to disk. Adds to produce latency with `fsync` durability.",
             "broker {{broker}}",
             by_broker(slowest),
         ),
         Panel::lines(
-            "Where consumers read from",
+            "Consumer reads by source",
             "cps",
-            "Memory and the page cache cost nothing; a disk, and even more a bucket, take time.",
+            "Reads from memory and the page cache are fastest, then disk, then the bucket.",
             "{{source}}",
             ["sum by (source) (", &rate("klamm_reads_total"), ")"].concat(),
         ),
@@ -308,19 +308,20 @@ fn disks() -> Row {
 fn bucket() -> Row {
     let panels = vec![
         Panel::lines(
-            "Oldest record not yet copied",
+            "Upload lag",
             "s",
-            "What would be lost with all disks. It grows until a segment is closed and copied: an hour, unless \
-             klamm.remote.copy.max.lag.ms says otherwise.",
+            "Age of the oldest record not yet uploaded: the data at risk if all disks fail. It \
+             grows until a segment is rolled and uploaded (klamm.remote.copy.max.lag.ms, one hour \
+             by default).",
             "age",
             "max(klamm_bucket_lag_seconds{of})",
         )
-        .and("late by its topic's settings", "max(klamm_bucket_overdue_seconds{of})")
+        .and("overdue", "max(klamm_bucket_overdue_seconds{of})")
         .wide(6),
         Panel::lines(
-            "Yet to be copied",
+            "Upload backlog",
             "bytes",
-            "The newest segment of each partition is always among it.",
+            "Bytes not yet uploaded, including the active segment of each partition.",
             "bytes",
             "sum(klamm_bucket_backlog_bytes{of})",
         )
@@ -328,34 +329,35 @@ fn bucket() -> Row {
         Panel::lines(
             "Requests to the bucket",
             "reqps",
-            "All of them, and those that failed.",
+            "Request rate by kind, and failed requests.",
             "{{kind}}",
             ["sum by (kind) (", &rate("klamm_bucket_requests_total"), ")"].concat(),
         )
         .and("failed", ["sum(", &rate("klamm_bucket_request_errors_total"), ")"].concat())
         .wide(6),
         Panel::lines(
-            "Cost of requests in a day",
+            "Daily request cost",
             "currencyUSD",
-            "At the list prices of S3 Standard, if it goes on like this. Storage and traffic come on top.",
+            "Projected from the current rate at S3 Standard list prices. Excludes storage and \
+             data transfer.",
             "dollars",
             ["86400 * sum(", &rate("klamm_bucket_requests_dollars_total"), ")"].concat(),
         )
         .wide(6),
         Panel::lines(
-            "Traffic with the bucket",
+            "Bucket throughput",
             "Bps",
-            "What is read is for consumers, for compaction, and to find what has rotted.",
+            "Reads include consumer fetches, compaction and integrity checks.",
             "written",
             ["sum(", &rate("klamm_bucket_written_bytes_total"), ")"].concat(),
         )
         .and("read", ["sum(", &rate("klamm_bucket_read_bytes_total"), ")"].concat())
         .wide(12),
         Panel::lines(
-            "Where old records come from",
+            "Remote reads by source",
             "ops",
-            "Pieces that were not in memory: from the cache on disk (a hit), or from the bucket (a miss). If the same \
-             records are read again and again, a larger klamm.tier.cache.bytes saves requests.",
+            "Reads that missed the memory cache and were served by the disk cache or the bucket. \
+             If the same records are read repeatedly, raise klamm.tier.cache.bytes.",
             "{{source}}",
             ["sum by (source) (", &rate("klamm_bucket_loads_total"), ")"].concat(),
         )

@@ -8,7 +8,7 @@ pub(super) fn dashboard() -> Dashboard {
     Dashboard {
         name: "operator",
         title: "Klamm / Operator",
-        about: "Whether the operator does its work, and which resources need a person.",
+        about: "Operator health, and resources that need attention.",
         // Not `$namespace`: that is where a Cluster is, and links hand it on.
         of: r#"namespace="$operator""#,
         variables: &[("operator", "label_values(klamm_operator_leader, namespace)")],
@@ -25,9 +25,10 @@ fn work() -> Row {
     };
     let panels = vec![
         Panel::tile(
-            "Does an operator lead?",
+            "Leader elected",
             "short",
-            "One of several operators leads. Without one brokers serve on, and nothing that is declared is carried out.",
+            "Whether an operator replica holds the leader lease. Without a leader, brokers keep \
+             running but resources are not reconciled.",
             "max(klamm_operator_leader{of}) or vector(0)",
         )
         .judged(LEADS)
@@ -35,7 +36,7 @@ fn work() -> Row {
         Panel::tile(
             "Clusters not ready",
             "short",
-            "Those that were put to sleep, are kept stopped or are being deleted do not count.",
+            "Excludes Clusters that are hibernated, paused, fenced or being deleted.",
             &not_ready("Cluster"),
         )
         .judged(NONE)
@@ -43,38 +44,38 @@ fn work() -> Row {
         Panel::tile(
             "Topics and groups not ready",
             "short",
-            "New ones are among them for a moment.",
+            "New resources appear here briefly.",
             &not_ready("Topic|ConsumerGroup"),
         )
         .judged(FEW)
         .wide(4),
         Panel::tile(
-            "Need a person",
+            "Stalled resources",
             "short",
-            "Resources that cannot become what they are declared to be.",
+            "Resources that cannot reach their desired state without intervention.",
             "count(max by (resource) (klamm_operator_condition{of,type=\"Stalled\"})) or vector(0)",
         )
         .judged(FEW)
         .wide(4),
         Panel::tile(
-            "Resources in the queue",
+            "Queue depth",
             "short",
-            "Resources that have changed and were not looked at yet.",
+            "Resources waiting to be reconciled.",
             "max(klamm_operator_queue_depth{of})",
         )
         .wide(4),
         Panel::tile(
-            "Watches that fail",
+            "Failing watches",
             "short",
-            "Watches that have shown nothing yet: a right is missing, or a kind.",
+            "Watches that have not synced, usually because an RBAC permission or a CRD is missing.",
             "max(klamm_operator_silent_watches{of})",
         )
         .judged(NONE)
         .wide(4),
         Panel::table(
-            "What is not as it should be",
+            "Unhealthy conditions",
             "short",
-            "Conditions of resources. `kubectl describe` says more of each.",
+            "Conditions that report a problem. Run `kubectl describe` for details.",
             "",
             "max by (resource, type, reason) (klamm_operator_condition{of})",
         )
@@ -82,12 +83,12 @@ fn work() -> Row {
         Panel::lines(
             "Resources",
             "short",
-            "How many there are.",
+            "Managed resources, by kind.",
             "{{kind}}",
             "max by (kind) (klamm_operator_resources{of})",
         ),
     ];
-    Row { title: "Does it do its work?", panels }
+    Row { title: "Overview", panels }
 }
 
 fn looks() -> Row {
@@ -97,21 +98,22 @@ fn looks() -> Row {
         Panel::lines(
             "Reconciles",
             "cps",
-            "`settled`: as declared, or refused. `soon`: on its way. `retry`: a step failed, or brokers do not answer.",
+            "`settled`: up to date or rejected. `soon`: in progress. `retry`: a step failed or \
+             the brokers are unreachable.",
             "{{kind}} {{result}}",
             ["sum by (kind, result) (", &rate("klamm_operator_reconciles_total"), ")"].concat(),
         ),
         Panel::lines(
             "Reconcile time, p99",
             "s",
-            "With all that is done in it.",
+            "Duration of a reconcile, including requests to Kubernetes and brokers.",
             "{{kind}}",
             slowest,
         ),
         Panel::lines(
-            "Reconciles that do not end",
+            "Long-running reconciles",
             "s",
-            "Those that have gone on for half a minute.",
+            "Reconciles that have been running for more than 30 seconds.",
             "{{resource}}",
             "time() - max by (resource) (klamm_operator_reconcile_start_time_seconds{of})",
         ),
@@ -133,16 +135,16 @@ fn requests() -> Row {
             ["sum by (verb) (", &rate("klamm_operator_api_requests_total"), ")"].concat(),
         ),
         Panel::lines(
-            "Refused by Kubernetes, or not answered",
+            "Kubernetes API errors",
             "reqps",
-            "403 is a missing right, 409 and 404 are usual now and then.",
+            "403 means a missing RBAC permission. Occasional 404 and 409 responses are normal.",
             "{{verb}} {{resource}} {{code}}",
             refused,
         ),
         Panel::lines(
-            "Latency of brokers, p99",
+            "Broker request latency, p99",
             "s",
-            "Of all that the operator asks them. Brokers that are away answer nobody.",
+            "Latency of the operator's requests to brokers.",
             "{{pod}}",
             slowest,
         ),
@@ -155,15 +157,15 @@ fn process() -> Row {
         Panel::lines(
             "Memory",
             "bytes",
-            "It holds a copy of what it watches.",
+            "Resident memory. Grows with the number of watched resources.",
             "{{pod}}",
             "max by (pod) (klamm_operator_resident_memory_bytes{of})",
         )
         .wide(12),
         Panel::lines(
-            "Cores busy",
+            "CPU usage",
             "short",
-            "Cores that are busy.",
+            "CPU usage in cores.",
             "{{pod}}",
             ["max by (pod) (", &rate("klamm_operator_cpu_seconds_total"), ")"].concat(),
         )

@@ -16,7 +16,7 @@ pub(super) fn dashboard() -> Dashboard {
     Dashboard {
         name: "topics",
         title: "Klamm / Topics and groups",
-        about: "Which group is behind, and what goes through which topic.",
+        about: "Consumer group lag, and throughput and size by topic.",
         of: super::OF_CLUSTER,
         variables: VARIABLES,
         rows: vec![behind(), groups(), topics(), sizes()],
@@ -28,43 +28,45 @@ fn behind() -> Row {
         Panel::tile(
             "Largest group lag",
             "s",
-            "Age of the oldest record that a group has yet to read.",
+            "Age of the oldest record that a group has not consumed.",
             "max(klamm_group_lag_seconds{of})",
         )
         .wide(4),
         Panel::tile(
-            "Records yet to be read",
+            "Total lag",
             "short",
-            "Records between what groups have committed and the ends of their topics.",
+            "Records between committed offsets and end offsets, across all groups.",
             "sum(klamm_group_lag_records{of})",
         )
         .wide(4),
-        Panel::tile("Groups", "short", "Groups that there are.", "sum(klamm_groups{of})").wide(4),
+        Panel::tile("Groups", "short", "Number of consumer groups.", "sum(klamm_groups{of})")
+            .wide(4),
         Panel::tile(
             "Groups without members",
             "short",
-            "Groups that nobody reads for now.",
+            "Groups in the Empty state.",
             "sum(klamm_groups{of,state=\"Empty\"})",
         )
         .wide(4),
         Panel::tile(
             "Rebalancing",
             "short",
-            "Groups that share their partitions out anew. One that stays here has members that come and go.",
+            "Groups that are rebalancing. If this persists, members keep joining and leaving.",
             "sum(klamm_groups{of,state=~\"PreparingRebalance|CompletingRebalance\"})",
         )
         .judged(FEW)
         .wide(4),
         Panel::tile(
-            "Lags not known",
+            "Unknown lag",
             "short",
-            "Groups and topics whose lag is not known: a partition has no leader, or one that does not answer.",
+            "Group and topic pairs whose lag is unknown because a partition has no leader or its \
+             leader is not responding.",
             "sum(klamm_group_lags_unknown{of})",
         )
         .judged(FEW)
         .wide(4),
     ];
-    Row { title: "Who is behind?", panels }
+    Row { title: "Consumer lag", panels }
 }
 
 fn groups() -> Row {
@@ -75,36 +77,36 @@ fn groups() -> Row {
         Panel::table(
             "Furthest behind",
             "s",
-            "The twenty that are furthest behind, by the age of the oldest record that they have yet to read.",
+            "The 20 largest lags, by the age of the oldest unconsumed record.",
             "behind",
             &["topk(20, ", &chosen("klamm_group_lag_seconds"), ")"].concat(),
         ),
         Panel::lines(
             "Age of the oldest unread record",
             "s",
-            "A line that rises as fast as time goes by is a group that does not get on.",
+            "A line that rises by one second per second indicates a stalled group.",
             "{{group}} {{topic}}",
             chosen("klamm_group_lag_seconds"),
         ),
         Panel::lines(
             "Unread records",
             "short",
-            "Between what a group has committed and the ends of its topic's partitions.",
+            "Records between a group's committed offsets and the topic's end offsets.",
             "{{group}} {{topic}}",
             chosen("klamm_group_lag_records"),
         ),
         Panel::lines(
             "Members",
             "short",
-            "More members than partitions have nothing to do.",
+            "Members per group. Members beyond the partition count are idle.",
             "{{group}}",
             "max by (group) (klamm_group_members{of,group=~\"$group\"})",
         )
         .wide(12),
         Panel::lines(
-            "Since the last commit",
+            "Time since last commit",
             "s",
-            "A group that reads and does not commit begins again where it last did.",
+            "After a restart, a group reprocesses the records since its last commit.",
             "{{group}}",
             "time() - max by (group) (klamm_group_commit_timestamp_seconds{of,group=~\"$group\"})",
         )
@@ -122,21 +124,21 @@ fn topics() -> Row {
         Panel::lines(
             "Records from producers",
             "cps",
-            "How many are written each second.",
+            "Records produced per second.",
             "{{topic}}",
             by_topic("klamm_topic_received_records_total"),
         ),
         Panel::lines(
             "Records to consumers",
             "cps",
-            "How many are read each second, by all groups together.",
+            "Records consumed per second, across all groups.",
             "{{topic}}",
             by_topic("klamm_topic_sent_records_total"),
         ),
         Panel::lines(
             "Bytes from producers",
             "Bps",
-            "As they are stored, so compressed if producers do that.",
+            "Bytes produced per second, after compression.",
             "{{topic}}",
             by_topic("klamm_topic_received_bytes_total"),
         ),
@@ -151,21 +153,22 @@ fn sizes() -> Row {
         Panel::lines(
             "Size on disk",
             "bytes",
-            "Of one replica of each partition; the others take as much again. What only the bucket has does not count.",
+            "Size of the leader replicas. Excludes followers and data that is only in the bucket.",
             "{{topic}}",
             sum("klamm_topic_log_bytes"),
         ),
         Panel::lines(
-            "Records that are there",
+            "Retained records",
             "short",
-            "Those that compaction has removed count as well.",
+            "End offset minus start offset. Includes records removed by compaction.",
             "{{topic}}",
             format!("{end} - {start}"),
         ),
         Panel::lines(
             "Segments",
             "short",
-            "Files that the records are in. Very many are a sign of segment.bytes or segment.ms being too small.",
+            "Number of log segments. A very high count suggests that segment.bytes or segment.ms \
+             is too small.",
             "{{topic}}",
             sum("klamm_topic_log_segments"),
         ),
