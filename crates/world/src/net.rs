@@ -1,7 +1,7 @@
 //! Who can be talked to: ordered byte streams, polled, so that no future is boxed per read or write.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -46,6 +46,14 @@ pub trait Net: Send + Sync {
     /// Listens on `address` (`host:port`, port 0 for any). The bind happens before this returns. The
     /// system may queue `backlog` connections until they are accepted.
     fn listen(&self, address: SocketAddr, backlog: i32) -> io::Result<Box<dyn Listener>>;
+    /// The addresses of `host`. It may block, so it is meant for startup only.
+    fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        Ok(vec![host.parse().map_err(|_| io::ErrorKind::NotFound)?])
+    }
+    /// The name of this machine.
+    fn host_name(&self) -> String {
+        "localhost".to_owned()
+    }
     /// Connects to `host:port`; names are resolved each time, never cached.
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>>;
 }

@@ -2,7 +2,7 @@
 //! that of the shard that opens it.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -33,6 +33,14 @@ impl Net for RealNet {
         let listener = bind(address, backlog).map_err(named)?;
         address.set_port(listener.local_addr()?.port());
         Ok(Box::new(RealListener { local: address, socket: Registration::Idle(Some(listener)) }))
+    }
+
+    fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
+    }
+
+    fn host_name(&self) -> String {
+        rustix::system::uname().nodename().to_string_lossy().into_owned()
     }
 
     fn connect(&self, host: &str, port: u16) -> LocalFuture<io::Result<Box<dyn Stream>>> {
@@ -226,7 +234,6 @@ impl AsyncWrite for RealStream {
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
-    use std::net::IpAddr;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
