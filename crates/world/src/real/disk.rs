@@ -61,6 +61,12 @@ impl Disk for RealDisk {
         Ok(Arc::new(RealFile(options.open(path).map_err(at(path))?)))
     }
 
+    /// Reads to the end: pipes and the files in `/proc` and cgroups report a length of 0.
+    #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        fs::read(path).map_err(at(path))
+    }
+
     #[expect(clippy::disallowed_methods, reason = "this is the disk that everybody else asks")]
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path).map_err(at(path))
@@ -381,5 +387,12 @@ mod tests {
         disk.link(&*file, &two).unwrap();
         assert_eq!(disk.read(&two).unwrap(), b"same");
         assert_eq!(disk.link(&*file, &two).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_file_that_reports_no_length_is_read_to_its_end() {
+        let read = disk(Path::new(".")).read(Path::new("/proc/sys/kernel/ostype"));
+        assert_eq!(read.unwrap(), b"Linux\n");
     }
 }
