@@ -215,7 +215,7 @@ fn a_drain_that_cannot_end_says_why() {
     let stuck = up.run("cluster drain 2 --wait --within 3s");
     assert_eq!(stuck.code, 1, "{stuck:?}");
     assert!(
-        stuck.err.contains("6 partitions are left: no other broker takes replicas"),
+        stuck.err.contains("6 partitions are left: no other broker can accept the replica"),
         "{stuck:?}"
     );
     up.ok("cluster undrain 2");
