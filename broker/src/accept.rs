@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{BrokerConfig, Listener};
+use config::{BrokerConfig, ConfigError, Listener};
 use wire::ApiKey;
 use world::tasks::spawn_local;
 use world::{Incoming, World};
@@ -40,7 +40,7 @@ pub(crate) fn bind(world: &World, broker: &BrokerConfig) -> Result<Bound, StartE
         .listeners
         .iter()
         .map(|listener| {
-            let address = SocketAddr::new(bind_address(&listener.host)?, listener.port);
+            let address = SocketAddr::new(bind_address(world, &listener.host)?, listener.port);
             let bound = world
                 .net
                 .listen(address, broker.socket_listen_backlog_size)
@@ -50,12 +50,42 @@ pub(crate) fn bind(world: &World, broker: &BrokerConfig) -> Result<Bound, StartE
         .collect()
 }
 
-fn bind_address(host: &str) -> Result<IpAddr, StartError> {
+/// The address to bind for `host`. Like Java, it prefers IPv4.
+fn bind_address(world: &World, host: &str) -> Result<IpAddr, StartError> {
     match host {
         "" => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         "localhost" => Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)),
-        host => host.parse().map_err(|_| StartError::NotAnAddress(host.to_owned())),
+        host => {
+            let addresses = world.net.resolve(host).unwrap_or_default().into_iter();
+            addresses
+                .min_by_key(IpAddr::is_ipv6)
+                .ok_or_else(|| StartError::NotAnAddress(host.to_owned()))
+        }
     }
+}
+
+/// Refuses to form a single-node cluster when `controller.quorum.bootstrap.servers` names another machine.
+pub(crate) fn check_controller_is_local(
+    world: &World,
+    broker: &BrokerConfig,
+) -> Result<(), StartError> {
+    let Some(controller) = broker.standalone_controller()? else { return Ok(()) };
+    let serves_it = |listener: &Listener| {
+        match (bind_address(world, &listener.host), bind_address(world, &controller.host)) {
+            // Only an address of this machine can be bound.
+            (Ok(bound), Ok(named)) if bound.is_unspecified() => {
+                world.net.listen(SocketAddr::new(named, 0), 1).is_ok()
+            }
+            (Ok(bound), Ok(named)) => bound == named,
+            _ => false,
+        }
+    };
+    let mut listeners = broker.listeners.iter().filter(|listener| listener.name == controller.name);
+    if broker.advertised().contains(&controller) || listeners.any(serves_it) {
+        return Ok(());
+    }
+    let servers = broker.controller_quorum_bootstrap_servers.clone();
+    Err(ConfigError::UnknownVoters { servers }.into())
 }
 
 /// Binds the listener of probes and metrics, if there is to be one.
@@ -67,8 +97,13 @@ pub(crate) fn bind_http(
     if address.is_empty() {
         return Ok(None);
     }
-    let parsed: SocketAddr =
-        address.parse().map_err(|_| StartError::NotAnAddress(address.to_owned()))?;
+    let listener: Listener =
+        format!("HTTP://{address}").parse().map_err(|_| ConfigError::Invalid {
+            key: "klamm.http.listener".to_owned(),
+            value: address.to_owned(),
+            expected: "host:port".to_owned(),
+        })?;
+    let parsed = SocketAddr::new(bind_address(world, &listener.host)?, listener.port);
     let listen = world.net.listen(parsed, broker.socket_listen_backlog_size);
     let failed = |source| StartError::Listen { address: address.to_owned(), source };
     listen.map(Some).map_err(failed)
@@ -76,8 +111,18 @@ pub(crate) fn bind_http(
 
 /// What clients are told: the advertised listeners, or the bound ones with their real ports. The first is the
 /// other brokers'.
-pub(crate) fn advertised(broker: &BrokerConfig, bound: &Bound) -> Vec<Listener> {
+pub(crate) fn advertised(world: &World, broker: &BrokerConfig, bound: &Bound) -> Vec<Listener> {
     let mut all = broker.advertised_listeners.clone().unwrap_or_else(|| reachable(bound));
+    for listener in &mut all {
+        if listener.host.is_empty() {
+            listener.host = world.net.host_name();
+        }
+        if listener.port == 0
+            && let Some((_, socket)) = bound.iter().find(|(name, _)| *name == listener.name)
+        {
+            listener.port = socket.local().port();
+        }
+    }
     let internal = &broker.inter_broker_listener().name;
     all.sort_by_key(|listener| listener.name != *internal);
     all

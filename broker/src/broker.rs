@@ -22,7 +22,7 @@ use world::clock::LocalFuture;
 use world::tasks::spawn_local;
 use world::{Bucket, World, watch};
 
-use crate::accept::{accept_on, advertised, bind, bind_http};
+use crate::accept::{accept_on, advertised, bind, bind_http, check_controller_is_local};
 use crate::controller::{
     Introduction, Link, carry_on_balance, carry_on_moves, give_lease_back, join, return_leaders,
     settle_as_controller, stay, wait_until_safe, watch_lease, watch_sessions,
@@ -65,17 +65,20 @@ pub enum StartError {
     #[error("cannot use klamm.tier.bucket: {0}")]
     Bucket(BucketError),
     /// A listener cannot be bound.
-    #[error("cannot listen on {address}: {source}{}", listen_hint(source))]
+    #[error("{source}{}", listen_hint(source))]
     Listen {
         /// Where.
         address: String,
         /// The system's answer.
         source: io::Error,
     },
-    /// A listener's address is no address.
+    /// A setting is invalid on this machine.
+    #[error(transparent)]
+    Config(#[from] config::ConfigError),
+    /// A listener's host cannot be resolved.
     #[error(
-        "cannot listen on {0}: not an address of this machine; hint: use an IP address or an \
-         empty host in listeners, and put the host name in advertised.listeners"
+        "cannot listen on {0}: the host name does not resolve; hint: bind an IP address or leave \
+         the host empty, and put the name in advertised.listeners"
     )]
     NotAnAddress(String),
     /// Each would make its own.
@@ -198,6 +201,7 @@ impl Broker {
         let broker = settings.broker.clone();
         let node = BrokerId(broker.node_id);
         let path = Path::new(&broker.log_dir);
+        check_controller_is_local(&world, &broker)?;
         let votes_elsewhere = |voter: &config::QuorumVoter| voter.id != broker.node_id;
         if broker.controller_quorum_voters.iter().any(votes_elsewhere)
             && broker.cluster_id.is_none()
@@ -280,7 +284,7 @@ impl Broker {
         let addresses = listeners.iter().map(|(name, one)| (name.clone(), one.local())).collect();
         let who = Introduction {
             directory: data_dir.directory,
-            listeners: advertised(&broker, &listeners),
+            listeners: advertised(&shared.world, &broker, &listeners),
             rack: broker.broker_rack.clone(),
             previous_epoch: proof.epoch,
         };

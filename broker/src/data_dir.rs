@@ -59,6 +59,15 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
+    /// It was written by Apache Kafka.
+    #[error(
+        "{path} looks like an Apache Kafka data directory: its meta.properties has no klamm.format; \
+         hint: set log.dirs to an empty directory, and copy the topics with MirrorMaker 2"
+    )]
+    Kafka {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The identity file is damaged.
     #[error("{path}: {problem}; hint: restore meta.properties from a backup")]
     Damaged {
@@ -215,6 +224,13 @@ impl Identity {
             let value = said.get(key).cloned();
             value.ok_or_else(|| damaged(format!("{key} is missing")))
         };
+        // Java starts a properties file with an empty comment or the date.
+        if !said.contains_key("klamm.format")
+            && said.contains_key("version")
+            && !text.starts_with("# ")
+        {
+            return Err(DataDirError::Kafka { path: path.to_owned() });
+        }
         let format = get("klamm.format")?;
         if format.parse::<u32>().map_or(true, |format| format > FORMAT) {
             return Err(DataDirError::Newer { path: path.to_owned(), found: format });

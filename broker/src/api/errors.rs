@@ -237,6 +237,7 @@ impl KafkaCode for AlterConfigsError {
             Self::DuplicateResource | Self::DuplicateKey { .. } | Self::NullValue { .. } => {
                 ErrorCode::InvalidRequest
             }
+            Self::Config(config::ConfigError::ReadOnly { .. }) => ErrorCode::InvalidRequest,
             Self::NotAList { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
             Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownBroker { .. } => ErrorCode::BrokerIdNotRegistered,

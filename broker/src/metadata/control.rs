@@ -7,7 +7,9 @@
 use std::sync::{Arc, Mutex};
 
 use engine::BrokerId;
-use engine::metadata::{Controller, Decision, Image, METADATA_VERSION, PartitionChanges, Record};
+use engine::metadata::{
+    Controller, Decision, Image, METADATA_VERSION, PartitionChanges, Record, Resource,
+};
 use tokio::sync::{mpsc, oneshot};
 use world::watch;
 
@@ -139,6 +141,23 @@ fn assert_readable(records: &[Record], before: &Image) {
     }
 }
 
+/// Logs dynamic settings that are accepted but have no effect.
+fn warn_of_ignored_settings(records: &[Record]) {
+    for record in records {
+        let Record::Config { resource, key, value: Some(value) } = record else { continue };
+        let row = match resource {
+            Resource::Topic(_) => config::rows::topic::find(key),
+            Resource::Broker(_) | Resource::AllBrokers => config::rows::broker::find(key),
+            Resource::Group(_) => config::rows::group::find(key),
+        };
+        // Many tools send every default with each new topic.
+        for warning in config::ignored::warnings(row.ok().filter(|row| row.default != Some(value)))
+        {
+            tracing::warn!(resource = resource.name(), "{warning}");
+        }
+    }
+}
+
 impl Control {
     /// A controller that reads the quorum's states.
     #[expect(clippy::disallowed_methods, reason = "its bound is what may arrive (ADR 0006)")]
@@ -189,6 +208,7 @@ impl Control {
             let decided = ask(Ok((&next.controller(), &mut changes)));
             let Some((records, answer)) = decided else { continue };
             assert_readable(&records, &next.image);
+            warn_of_ignored_settings(&records);
             encode_records(&records, &mut all);
             changes.count(&records, &next.image);
             next.apply(&records, self.quorum.node());

@@ -107,3 +107,19 @@ fn no_client_has_a_say_in_what_is_traced() {
         }
     });
 }
+
+#[test]
+fn a_host_name_is_bound_and_an_empty_host_is_advertised_as_this_machine() {
+    // In upper case, the name goes through the resolver.
+    let settings = [
+        ("listeners", "PLAINTEXT://127.0.0.1:0,OUTSIDE://LOCALHOST:0"),
+        ("advertised.listeners", "PLAINTEXT://127.0.0.1:0,OUTSIDE://:0"),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT"),
+    ];
+    with_settings(&settings, async |peer| {
+        let answer = peer.ask_newest(DescribeQuorumRequest::default()).await;
+        let outside = &answer.nodes[0].listeners[1];
+        assert_eq!(*outside.host, World::real(RealOptions::default()).net.host_name());
+        assert!(is_answered::<ApiVersionsRequest>(outside.port).await);
+    });
+}

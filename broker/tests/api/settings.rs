@@ -295,7 +295,7 @@ fn a_brokers_settings_change_while_it_runs() {
         peer.create("orders", 1).await;
         assert_eq!(topic_setting(peer, "max.message.bytes").await, ("1000".to_owned(), 3));
         // What is read at the start only.
-        assert_eq!(change(peer, broker("0"), &[("log.dirs", 0, Some("/x"))], 1).await, 40);
+        assert_eq!(change(peer, broker("0"), &[("log.dirs", 0, Some("/x"))], 1).await, 42);
         assert_eq!(change(peer, broker("4"), &bytes, 1).await, 102);
     });
 }

@@ -63,6 +63,17 @@ pub enum ConfigError {
         /// What to do.
         hint: String,
     },
+    /// The node is meant to join other controllers, but has no list of voters.
+    #[error(
+        "controller.quorum.bootstrap.servers = {servers} names another node, and without \
+         controller.quorum.voters this node would form a separate cluster; hint: list the \
+         controllers in controller.quorum.voters as id@host:port, and set the same \
+         klamm.cluster.id on every node"
+    )]
+    UnknownVoters {
+        /// The value of `controller.quorum.bootstrap.servers`.
+        servers: String,
+    },
     /// A line, a variable or an argument that is no setting at all.
     #[error("{place}: {problem}")]
     Syntax {

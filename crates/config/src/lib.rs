@@ -19,6 +19,7 @@
 //! | all brokers, dynamic | AlterConfigs on the broker resource `""` | `DYNAMIC_DEFAULT_BROKER_CONFIG` |
 //! | command line | `--set key=value` | `STATIC_BROKER_CONFIG` |
 //! | environment | `KLAMM_LOG_DIRS` is `log.dirs` | `STATIC_BROKER_CONFIG` |
+//! | Kafka's environment | with `--kafka-env`, `KAFKA_LOG_DIRS` is `log.dirs` | `STATIC_BROKER_CONFIG` |
 //! | file | `--config FILE`, Java properties | `STATIC_BROKER_CONFIG` |
 //! | default | the tables here | `DEFAULT_CONFIG` |
 //!
@@ -28,6 +29,8 @@
 
 pub mod describe;
 pub mod error;
+pub mod ignored;
+pub mod kafka_env;
 pub mod problems;
 pub mod properties;
 pub mod reference;

@@ -26,7 +26,7 @@ fn problems(
     let alone = all.iter().filter_map(|(key, value)| {
         match check(&Properties::from([(key.clone(), value.clone())])) {
             // Another one of them may go with it.
-            Ok(()) | Err(ConfigError::Conflict { .. }) => None,
+            Ok(()) | Err(ConfigError::Conflict { .. } | ConfigError::UnknownVoters { .. }) => None,
             Err(error) => Some((key.clone(), error.to_string())),
         }
     });
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn settings_that_do_not_go_together_are_told_together() {
         let pair = ("broker.heartbeat.interval.ms", "5000");
-        let found = problems_of_broker(&properties(&[pair]));
+        let found = problems_of_broker(&properties(&[pair, ("broker.session.timeout.ms", "6000")]));
         assert_eq!(found.keys().collect::<Vec<_>>(), [""]);
         let both = properties(&[pair, ("broker.session.timeout.ms", "20000")]);
         assert!(problems_of_broker(&both).is_empty());

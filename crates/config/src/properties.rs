@@ -15,7 +15,8 @@ use crate::error::ConfigError;
 /// Parses a text. A key that appears twice keeps its last value, as in Java.
 pub fn parse(text: &str) -> Result<Properties, ConfigError> {
     let mut properties = Properties::new();
-    let mut lines = text.lines().enumerate();
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut lines = text.split(['\n', '\r']).enumerate();
     while let Some((at, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with(['#', '!']) {
@@ -135,5 +136,10 @@ mod tests {
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }
+    }
+
+    #[test]
+    fn a_byte_order_mark_and_any_line_ending_are_accepted() {
+        assert_eq!(parse("\u{feff}a=1\r# comment\rb=2,\\\r 3\r\nc=4"), parse("a=1\nb=2,3\nc=4"));
     }
 }

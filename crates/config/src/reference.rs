@@ -24,6 +24,7 @@ The first layer that names a key, from the top, decides.
 | all brokers, dynamic | AlterConfigs on the broker resource with an empty name |
 | command line | `--set key=value` |
 | environment | `KLAMM_LOG_DIRS` is `log.dirs`; `KLAMM_SHARDS` is `klamm.shards` |
+| Kafka's environment | only with `klamm broker --kafka-env`: `KAFKA_LOG_DIRS` and `KAFKA_CFG_LOG_DIRS` are `log.dirs`; `CLUSTER_ID` is `klamm.cluster.id` |
 | file | `klamm broker --config FILE`, in Java's `.properties` syntax; `${env:NAME}` in a value is what that variable holds |
 | default | the tables below |
 

@@ -1,5 +1,7 @@
 //! One row of a table: what a setting is called, what it may hold, what it does.
 
+use std::collections::BTreeSet;
+
 use crate::error::ConfigError;
 use crate::value::{BucketUrl, FromText, Listener, QuorumVoter, ThrottledReplicas, list};
 
@@ -49,7 +51,7 @@ pub enum Valid {
     Fraction(f64, f64),
     /// One of these texts.
     OneOf(&'static [&'static str]),
-    /// A list whose every element is one of these, none twice.
+    /// A list whose every element is one of these.
     ListOf(&'static [&'static str]),
     /// A text or a list that is not empty.
     NonEmpty,
@@ -203,16 +205,18 @@ impl Setting {
 
     /// One spelling per value, as Kafka prints it, and DescribeConfigs answers.
     pub fn canonical(&self, text: &str) -> String {
+        let text = text.trim();
         match self.kind {
-            Kind::Boolean => text.trim().to_ascii_lowercase(),
-            Kind::List => list(text).collect::<Vec<_>>().join(","),
-            Kind::String
-            | Kind::Int
-            | Kind::Short
-            | Kind::Long
-            | Kind::Double
-            | Kind::Class
-            | Kind::Password => text.trim().to_owned(),
+            Kind::Boolean => text.to_ascii_lowercase(),
+            Kind::List => {
+                let mut seen = BTreeSet::new();
+                list(text).filter(|element| seen.insert(*element)).collect::<Vec<_>>().join(",")
+            }
+            Kind::Int | Kind::Short | Kind::Long => {
+                text.parse::<i64>().map_or_else(|_| text.to_owned(), |number| number.to_string())
+            }
+            Kind::Double => text.parse().map_or_else(|_| text.to_owned(), java_double),
+            Kind::String | Kind::Class | Kind::Password => text.to_owned(),
         }
     }
 
@@ -251,7 +255,7 @@ impl Setting {
             Valid::BetweenOr(least, most, or) => format!("{kind} from {least} to {most}, or {or}"),
             Valid::Fraction(least, most) => format!("{kind} from {least} to {most}"),
             Valid::OneOf(texts) => format!("one of {}", texts.join(", ")),
-            Valid::ListOf(texts) => format!("a list of {}, none twice", texts.join(", ")),
+            Valid::ListOf(texts) => format!("a list of {}", texts.join(", ")),
         }
     }
 
@@ -269,11 +273,7 @@ impl Setting {
     }
 
     fn is_default(&self, text: &str) -> bool {
-        let default = self.default.unwrap_or_default();
-        match self.kind {
-            Kind::Boolean => text.eq_ignore_ascii_case(default),
-            _ => text == default,
-        }
+        self.canonical(text) == self.default.unwrap_or_default()
     }
 
     fn has_kind(&self, text: &str) -> bool {
@@ -314,11 +314,16 @@ impl Setting {
                 text.parse::<f64>().is_ok_and(|n| (least..=most).contains(&n))
             }
             Valid::OneOf(texts) => texts.contains(&text),
-            Valid::ListOf(texts) => {
-                let elements: Vec<&str> = list(text).collect();
-                let is_first = |(at, element)| !elements[..at].contains(element);
-                elements.iter().enumerate().all(|(at, e)| texts.contains(e) && is_first((at, e)))
-            }
+            Valid::ListOf(texts) => list(text).all(|element| texts.contains(&element)),
         }
     }
+}
+
+/// Formats a number as Java's `Double.toString` does.
+fn java_double(number: f64) -> String {
+    if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
+        return format!("{number:?}");
+    }
+    let text = format!("{number:E}");
+    if text.contains('.') { text } else { text.replace('E', ".0E") }
 }

@@ -7,6 +7,9 @@ use crate::setting::{Alias, Setting, Update};
 use crate::value::field;
 use crate::{BrokerConfig, Properties, TopicConfig};
 
+/// The ratio of the default session timeout to the default heartbeat interval.
+const HEARTBEATS_PER_SESSION: i32 = 6;
+
 /// All layers, and what they come to. Immutable: a dynamic change makes a new one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
@@ -15,7 +18,7 @@ pub struct Settings {
     /// Dynamic, all brokers.
     cluster: Properties,
     /// File, environment and command line, merged.
-    fixed: Properties,
+    pub(crate) fixed: Properties,
     /// What the broker reads.
     pub broker: BrokerConfig,
 }
@@ -84,10 +87,18 @@ impl Settings {
         fixed: Properties,
     ) -> Result<Self, ConfigError> {
         let layers = Layers { node: &node, cluster: &cluster, fixed: &fixed };
-        let broker = BrokerConfig::read(|row| {
+        let mut broker = BrokerConfig::read(|row| {
             let found = layers.broker_names(row).next().map(|found| found.scaled());
             found.or_else(|| row.default.map(str::to_owned))
         })?;
+        // Kafka's heartbeat interval is longer than our default session. Extending the session here would not help,
+        // because the active controller's value applies.
+        let session = broker.broker_session_timeout_ms;
+        if !fixed.contains_key("broker.session.timeout.ms")
+            && broker.broker_heartbeat_interval_ms > session / 2
+        {
+            broker.broker_heartbeat_interval_ms = session / HEARTBEATS_PER_SESSION;
+        }
         broker.check()?;
         Ok(Self { node, cluster, fixed, broker })
     }

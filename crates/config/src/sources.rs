@@ -28,12 +28,23 @@ pub fn merge(
     environment: impl IntoIterator<Item = (String, String)>,
     set: &[String],
 ) -> Result<Properties, ConfigError> {
+    merge_with_kafka(file, Properties::new(), environment, set)
+}
+
+/// As [`merge`], with the settings of [`crate::kafka_env`] between the file and the `KLAMM_` variables.
+pub fn merge_with_kafka(
+    file: &str,
+    kafka: Properties,
+    environment: impl IntoIterator<Item = (String, String)>,
+    set: &[String],
+) -> Result<Properties, ConfigError> {
     let mut merged = properties::parse(file)?;
     let environment: BTreeMap<String, String> = environment.into_iter().collect();
     for (key, value) in &mut merged {
         *value = filled_in(value, &environment)
             .map_err(|problem| ConfigError::Syntax { place: key.clone(), problem })?;
     }
+    merged.extend(kafka);
     merged.extend(
         environment.into_iter().filter_map(|(name, value)| Some((variable_key(&name)?, value))),
     );
@@ -79,7 +90,7 @@ fn variable_key(name: &str) -> Option<String> {
 
 /// Kubernetes describes a Service called `klamm` or `klamm-…` to every pod of its namespace in variables
 /// such as `KLAMM_PORT_9092_TCP_ADDR`. They are no settings.
-fn is_service_link(rest: &str) -> bool {
+pub(crate) fn is_service_link(rest: &str) -> bool {
     let words: Vec<&str> = rest.split('_').collect();
     let is_number = |word: &&str| word.bytes().all(|byte| byte.is_ascii_digit());
     let port = |at: usize, word: &str| {

@@ -43,6 +43,11 @@ settings! {
         /// Empty, this broker is alone.
         controller_quorum_voters: Vec<QuorumVoter> =
             row("controller.quorum.voters", Kind::List, "").valid(Valid::Voters);
+        /// Kafka's way to find a dynamic quorum, as `host:port`. Klamm finds controllers through
+        /// `controller.quorum.voters`. If that is empty, this setting may name only this node; otherwise the broker
+        /// refuses to start, because it would form a separate cluster.
+        controller_quorum_bootstrap_servers: String =
+            row("controller.quorum.bootstrap.servers", Kind::List, "");
         /// After how many bytes of decisions the metadata are written as a snapshot. Until then the
         /// quorum keeps them in memory.
         metadata_log_max_record_bytes_between_snapshots: i64 =
@@ -54,7 +59,8 @@ settings! {
         /// interface, port 0 is any free one.
         listeners: Vec<Listener> =
             row("listeners", Kind::List, "PLAINTEXT://:9092").valid(Valid::Listeners);
-        /// The addresses that clients are told, if they differ from `listeners`.
+        /// The addresses that clients are told, if they differ from `listeners`. An empty host means this machine's
+        /// host name, and port 0 means the port that was bound.
         advertised_listeners: Option<Vec<Listener>> = unset("advertised.listeners", Kind::List).valid(Valid::Listeners);
         /// The listener on which brokers talk to each other. It is an internal one: what only brokers and
         /// who operates them may ask is answered there, on those of `controller.listener.names`, and on
@@ -177,7 +183,8 @@ settings! {
                 .valid(Valid::AtLeast(1 << 20))
                 .inert(TRANSACTIONS);
 
-        /// How often a broker reports to the controller.
+        /// How often a broker reports to the controller. A value above 750 takes effect only if
+        /// `broker.session.timeout.ms` is set as well.
         broker_heartbeat_interval_ms: i32 =
             row("broker.heartbeat.interval.ms", Kind::Int, "250").valid(Valid::Between(10, 60_000));
         /// A broker that was silent for this long is fenced: its partitions get other leaders. Sooner, if
@@ -207,14 +214,14 @@ settings! {
         leader_throttled_rate: Option<i64> =
             unset("leader.replication.throttled.rate", Kind::Long)
                 .valid(Valid::AtLeast(0))
-                .per_broker();
+                .cluster_wide();
         /// How many bytes per second a broker copies, in all, of the partitions that
         /// `follower.replication.throttled.replicas` names and with which it is not in sync. Unset is no
         /// limit.
         follower_throttled_rate: Option<i64> =
             unset("follower.replication.throttled.rate", Kind::Long)
                 .valid(Valid::AtLeast(0))
-                .per_broker();
+                .cluster_wide();
 
         /// Whether brokers get back what they are preferred to lead, once they are in sync.
         auto_leader_rebalance_enable: bool =
@@ -416,6 +423,7 @@ impl BrokerConfig {
         self.check_listeners()?;
         self.check_advertised()?;
         self.check_roles()?;
+        self.standalone_controller()?;
         if list(&self.log_dir).count() != 1 {
             return Err(conflict("log.dirs", &self.log_dir, "this version", "name one directory"));
         }
@@ -442,10 +450,38 @@ impl BrokerConfig {
         Ok(())
     }
 
+    /// Whether `process.roles` includes `controller`.
+    pub(crate) fn has_controller_role(&self) -> bool {
+        list(&self.process_roles).any(|role| role == "controller")
+    }
+
+    /// The address in `controller.quorum.bootstrap.servers` of a node that has no list of voters, named after the
+    /// listener with that port. The caller must verify that the host is this machine.
+    ///
+    /// # Errors
+    /// When the setting names a controller that cannot be this node.
+    pub fn standalone_controller(&self) -> Result<Option<Listener>, ConfigError> {
+        let servers = &self.controller_quorum_bootstrap_servers;
+        if !self.controller_quorum_voters.is_empty() || list(servers).next().is_none() {
+            return Ok(None);
+        }
+        let own = || {
+            let [server] = list(servers).collect::<Vec<_>>()[..] else { return None };
+            let address: Listener = format!("CONTROLLER://{server}").parse().ok()?;
+            let mut all = self.listeners.iter().chain(self.advertised());
+            let listener = all.find(|listener| listener.port == address.port)?;
+            Some(Listener { name: listener.name.clone(), ..address })
+        };
+        match own().filter(|_| self.has_controller_role()) {
+            Some(address) => Ok(Some(address)),
+            None => Err(ConfigError::UnknownVoters { servers: servers.clone() }),
+        }
+    }
+
     fn check_roles(&self) -> Result<(), ConfigError> {
         let roles = &self.process_roles;
         let votes = self.controller_quorum_voters.iter().any(|voter| voter.id == self.node_id);
-        if votes && !list(roles).any(|role| role == "controller") {
+        if votes && !self.has_controller_role() {
             return Err(conflict(
                 "process.roles",
                 roles,
@@ -486,7 +522,9 @@ impl BrokerConfig {
                 ));
             }
             match self.security_protocol(&listener.name) {
-                Some("PLAINTEXT") => {}
+                Some(protocol) if protocol.eq_ignore_ascii_case("PLAINTEXT") => {}
+                // As in Kafka, controller listeners default to PLAINTEXT.
+                None if self.is_controllers(&listener.name) => {}
                 Some(protocol) => {
                     return Err(conflict(
                         "listeners",
@@ -518,7 +556,7 @@ impl BrokerConfig {
                     "advertise only names that stand in listeners",
                 ));
             }
-            if matches!(listener.host.as_str(), "" | "0.0.0.0" | "::") {
+            if matches!(listener.host.as_str(), "0.0.0.0" | "::") {
                 return Err(conflict(
                     "advertised.listeners",
                     listener,
@@ -571,6 +609,7 @@ pub fn rows() -> impl Iterator<Item = &'static Setting> {
         .chain(known::CONSTRUCTION)
         .chain(known::LATER)
         .chain(known::BOUNDS)
+        .chain(known::OBSOLETE)
 }
 
 /// The row of a broker setting.

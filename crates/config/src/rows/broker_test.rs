@@ -204,3 +204,49 @@ fn a_bucket_is_named_by_its_address() {
         assert_eq!(resolve(&format!("klamm.tier.endpoint={text}")).is_ok(), is_good, "{text}");
     }
 }
+
+#[test]
+fn a_node_that_should_join_other_controllers_needs_the_voters() {
+    let with = |roles: &str, servers: &str| {
+        resolve(&format!(
+            "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
+             process.roles={roles}\ncontroller.quorum.bootstrap.servers={servers}"
+        ))
+    };
+    for (roles, servers) in [
+        ("broker", "a:9093"),
+        ("broker,controller", "a:9093,b:9093"),
+        ("broker,controller", "a:19093"),
+    ] {
+        let expected = ConfigError::UnknownVoters { servers: servers.to_owned() };
+        assert_eq!(with(roles, servers).unwrap_err(), expected.to_string());
+    }
+    let alone = with("broker,controller", "localhost:9093").unwrap().standalone_controller();
+    assert_eq!(alone.unwrap().unwrap().to_string(), "CONTROLLER://localhost:9093");
+}
+
+#[test]
+fn values_that_kafka_accepts_start_a_broker() {
+    for text in [
+        "advertised.listeners=PLAINTEXT://:9092",
+        "listener.security.protocol.map=plaintext:plaintext",
+        "ssl.client.auth=none",
+        "log.retention.hours=-2",
+    ] {
+        assert_eq!(resolve(text).err(), None);
+    }
+    assert!(resolve("ssl.client.auth=required").unwrap_err().contains("TLS"));
+    let interval = |text| resolve(text).unwrap().broker_heartbeat_interval_ms;
+    assert_eq!(interval("broker.heartbeat.interval.ms=2000"), 250);
+    assert_eq!(interval("broker.heartbeat.interval.ms=2000\nbroker.session.timeout.ms=9000"), 2000);
+}
+
+#[test]
+fn throttle_rates_can_be_cluster_defaults() {
+    let layer = |text| crate::properties::parse(text).unwrap();
+    let all = layer("leader.replication.throttled.rate=5\nfollower.replication.throttled.rate=6");
+    let settings = Settings::resolve(Properties::new()).unwrap();
+    let broker =
+        settings.with_dynamic(all, layer("leader.replication.throttled.rate=7")).unwrap().broker;
+    assert_eq!((broker.leader_throttled_rate, broker.follower_throttled_rate), (Some(7), Some(6)));
+}

@@ -15,6 +15,7 @@ const SHARE_GROUPS: &str = "acts when share groups (KIP-932) arrive";
 const STREAMS_GROUPS: &str = "acts when streams groups (KIP-1071) arrive";
 const QUOTAS: &str = "acts when quotas arrive";
 const METRICS: &str = "metrics are served for Prometheus at klamm.http.listener";
+const REMOVED: &str = "Kafka 4 removed this setting";
 const PLUGIN: &str = "Java classes cannot be loaded; leave it unset";
 
 /// Keys that begin like this belong to features whose silent absence would be dangerous; none of them is
@@ -72,18 +73,17 @@ pub const CONSTRUCTION: &[Setting] = &[
     known("log.flush.offset.checkpoint.interval.ms", Int, "60000", "How often recovery points are saved.").valid(ZERO).inert(MACHINERY),
     known("log.flush.start.offset.checkpoint.interval.ms", Int, "60000", "How often log start offsets are saved.").valid(ZERO).inert(MACHINERY),
     known("log.flush.scheduler.interval.ms", Long, "9223372036854775807", "How often Kafka looks for logs to sync; see `klamm.flush.interval.ms`. It is the default of `flush.ms` if `log.flush.interval.ms` is unset."),
-    known("cordoned.log.dirs", List, "", "Directories that take no new replicas.").per_broker().inert("there is one directory"),
+    known("cordoned.log.dirs", List, "", "Directories that take no new replicas.").per_broker().inert("there is one log directory; use `klamm cluster cordon` to keep new replicas off a broker"),
     known("early.start.listeners", List, "", "Listeners that open before the broker is ready.").inert(MACHINERY),
     known("controller.quorum.append.linger.ms", Int, "25", "How long the quorum gathers records into one write.").valid(ZERO).inert(MACHINERY),
     known("controller.quorum.auto.join.enable", Boolean, "false", "Whether a new controller joins the quorum by itself.").inert(MACHINERY),
-    known("controller.quorum.bootstrap.servers", List, "", "Where the quorum is found.").inert(MACHINERY),
     known("controller.quorum.election.backoff.max.ms", Int, "1000", "The longest wait before the next election.").valid(ZERO).inert(MACHINERY),
     known("controller.quorum.election.timeout.ms", Int, "1000", "How long a controller waits for votes.").valid(ZERO).inert(MACHINERY),
     known("controller.quorum.fetch.timeout.ms", Int, "2000", "How long a follower waits for the quorum's leader.").valid(ZERO).inert(MACHINERY),
     known("controller.quorum.request.timeout.ms", Int, "2000", "How long a controller waits for an answer.").valid(ZERO).inert(MACHINERY),
     known("controller.quorum.retry.backoff.ms", Int, "20", "How long a controller waits before it asks again.").valid(ZERO).inert(MACHINERY),
     known("controller.socket.timeout.ms", Int, "30000", "How long a broker waits for the controller.").inert(MACHINERY),
-    unset("metadata.log.dir", String, "A directory of its own for the metadata log.").inert("it lies beside the partitions"),
+    unset("metadata.log.dir", String, "A directory of its own for the metadata log.").inert("the metadata log is always stored in log.dirs"),
     known("metadata.log.max.snapshot.interval.ms", Long, "3600000", "After what time a snapshot of the metadata is written.").valid(ZERO).inert(MACHINERY),
     known("metadata.log.segment.bytes", Int, "1073741824", "The segment size of the metadata log.").valid(Valid::AtLeast(8 << 20)).inert(MACHINERY),
     known("metadata.log.segment.ms", Long, "604800000", "The age at which a segment of the metadata log is closed.").inert(MACHINERY),
@@ -109,7 +109,7 @@ pub const CONSTRUCTION: &[Setting] = &[
 /// What replication, tiers, quotas, transactions and group protocols have in Kafka.
 #[rustfmt::skip]
 pub const LATER: &[Setting] = &[
-    known("controlled.shutdown.enable", Boolean, "true", "Whether a stopping broker hands its partitions over first.").inert(MACHINERY),
+    known("controlled.shutdown.enable", Boolean, "true", "Whether a stopping broker hands its partitions over first.").inert("a stopping broker always transfers leadership; klamm.stop.wait.ms limits the wait"),
     known("initial.broker.registration.timeout.ms", Int, "60000", "How long a starting broker tries to register.").inert(MACHINERY),
     known("num.replica.fetchers", Int, "1", "Connections from a follower to one leader.").valid(ONE).cluster_wide().inert(MACHINERY),
     known("replica.fetch.backoff.ms", Int, "1000", "How long a follower waits after a failed Fetch.").valid(ZERO).inert(MACHINERY),
@@ -127,7 +127,7 @@ pub const LATER: &[Setting] = &[
     known("replication.quota.window.size.seconds", Int, "1", "How long one sample of this quota is.").valid(ONE).inert(QUOTAS),
     unset("replica.alter.log.dirs.io.max.bytes.per.second", Long, "Bytes per second for moving replicas between directories.").valid(ZERO).per_broker().inert(QUOTAS),
     known("max.connection.creation.rate", Int, "2147483647", "How many connections per second are accepted.").valid(ZERO).cluster_wide().inert(QUOTAS),
-    known("max.connections.per.ip.overrides", String, "", "Other limits for single addresses, as `address:number`.").cluster_wide().inert(QUOTAS),
+    known("max.connections.per.ip.overrides", String, "", "Other limits for single addresses, as `address:number`.").cluster_wide().inert("max.connections.per.ip applies to every address"),
     known("add.partitions.to.txn.retry.backoff.max.ms", Int, "100", "The longest wait of a producer's broker for the transaction coordinator.").valid(ZERO).inert(TRANSACTIONS),
     known("add.partitions.to.txn.retry.backoff.ms", Int, "20", "The first wait of a producer's broker for the transaction coordinator.").valid(ONE).inert(TRANSACTIONS),
     known("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, "10000", "How often transactions that took too long are looked for.").valid(ONE).inert(TRANSACTIONS),
@@ -184,6 +184,7 @@ pub const LATER: &[Setting] = &[
     known("group.streams.session.timeout.ms", Int, "45000", "A member that was silent for this long is removed.").valid(ONE).inert(STREAMS_GROUPS),
     known("authorizer.class.name", String, "", "The Java class that allows or denies requests.").refused("access control is not part of this version; leave it unset"),
     known("security.inter.broker.protocol", String, "PLAINTEXT", "The protocol between brokers.").refused("only PLAINTEXT exists in this version"),
+    known("ssl.client.auth", String, "none", "Whether TLS clients must present a certificate.").refused("TLS is not part of this version"),
     known("connection.failed.authentication.delay.ms", Int, "100", "How long a failed login waits for its answer.").valid(ZERO).inert("acts when SASL arrives"),
     known("connections.max.reauth.ms", Long, "0", "How long a login is good for.").refused("SASL is not part of this version"),
     unset("alter.config.policy.class.name", Kind::Class, "The Java class that allows or denies changes of settings.").refused(PLUGIN),
@@ -238,4 +239,17 @@ pub const BOUNDS: &[Setting] = &[
     unset("remote.log.metadata.manager.listener.name", String, "The listener on which that class connects.").refused(PLUGIN),
     known("controller.quorum.fetch.max.bytes", Int, "1048576", "How much of the metadata log a follower asks for at once.").valid(ONE).inert(MACHINERY),
     known("controller.quorum.fetch.snapshot.max.bytes", Int, "1048576", "How much of a metadata snapshot a follower asks for at once.").valid(ONE).inert(MACHINERY),
+];
+
+/// Settings that files written for Kafka 3 often contain.
+#[rustfmt::skip]
+pub const OBSOLETE: &[Setting] = &[
+    unset("inter.broker.protocol.version", String, "The protocol version between brokers.").inert(REMOVED),
+    unset("log.message.format.version", String, "The record format on disk.").inert(REMOVED),
+    unset("log.message.downconversion.enable", Boolean, "Whether records are converted for old consumers.").inert(REMOVED),
+    unset("offsets.commit.required.acks", Short, "The acknowledgements that an offset commit needs.").inert(REMOVED),
+    unset("controlled.shutdown.max.retries", Int, "How often a controlled shutdown is retried.").inert(REMOVED),
+    unset("controlled.shutdown.retry.backoff.ms", Long, "The delay before a controlled shutdown is retried.").inert(REMOVED),
+    unset("reserved.broker.max.id", Int, "The highest broker id that is not generated.").inert(REMOVED),
+    unset("auto.include.jmx.reporter", Boolean, "Whether metrics are exposed through JMX.").inert(REMOVED),
 ];

@@ -166,9 +166,8 @@ settings! {
         /// (`local.retention.ms`, `local.retention.bytes`).
         remote_storage_enable: bool = row("remote.storage.enable", Kind::Boolean, "false")
             .aliases(&[same("klamm.remote.storage.enable")]);
-        /// The size of a partition above which its oldest segments are dropped; `-1` is no limit.
+        /// The size of a partition above which its oldest segments are dropped; a negative value means no limit.
         retention_bytes: i64 = row("retention.bytes", Kind::Long, "-1")
-            .valid(Valid::AtLeast(-1))
             .aliases(&[same("log.retention.bytes")]);
         /// How long a record is kept before its segment may be dropped; `-1` is for ever.
         retention_ms: i64 = row("retention.ms", Kind::Long, "604800000")

@@ -38,8 +38,8 @@ fn bad_values_say_what_is_expected() {
     for (key, value, expected) in [
         (
             "cleanup.policy",
-            "delete,delete",
-            "invalid value for cleanup.policy: \"delete,delete\", expected a list of compact, delete, none twice",
+            "delete,shred",
+            "invalid value for cleanup.policy: \"delete,shred\", expected a list of compact, delete",
         ),
         (
             "compression.gzip.level",
@@ -178,4 +178,24 @@ fn throttled_replicas_are_named_by_partition_and_broker() {
     assert_eq!(throttled(""), [false; 3]);
     assert_eq!(throttled("*"), [true; 3]);
     assert_eq!(throttled("0:1,12:3"), [true, false, true]);
+}
+
+#[test]
+fn values_are_accepted_and_described_as_in_kafka() {
+    let settings = crate::Settings::resolve(Properties::new()).unwrap();
+    for (key, value, expected) in [
+        ("retention.bytes", "-2", "-2"),
+        ("retention.ms", "+086400000", "86400000"),
+        ("cleanup.policy", "compact, delete,compact", "compact,delete"),
+        ("min.cleanable.dirty.ratio", "0.10", "0.1"),
+        ("min.cleanable.dirty.ratio", "1", "1.0"),
+        ("min.cleanable.dirty.ratio", "0", "0.0"),
+        ("min.cleanable.dirty.ratio", ".0001", "1.0E-4"),
+        ("min.cleanable.dirty.ratio", "2.5e-4", "2.5E-4"),
+    ] {
+        assert_eq!(check(key, value), Ok(()));
+        let all = settings.describe_topic(&[(key.to_owned(), value.to_owned())].into());
+        let described = all.iter().find(|setting| setting.key == key).unwrap();
+        assert_eq!(described.value.as_deref(), Some(expected));
+    }
 }

@@ -48,6 +48,10 @@ pub(super) fn host(of: &Of<'_>, node: &Node) -> String {
 /// The row of a setting that all brokers take up while they run. What can be changed for single ones only is in their
 /// files: told to all, they refuse it.
 fn live_row(key: &str) -> Option<&'static Setting> {
+    // Older brokers refuse throttle rates as cluster defaults, and moving them out of the file would restart brokers.
+    if key.ends_with(".replication.throttled.rate") {
+        return None;
+    }
     config::rows::broker::find(key).ok().filter(|row| row.update == Update::ClusterWide)
 }
 

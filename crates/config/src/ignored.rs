@@ -1,0 +1,124 @@
+//! Names the settings that are accepted but have no effect, so that none is ignored silently.
+
+use std::collections::BTreeMap;
+
+use crate::rows::broker;
+use crate::setting::Effect;
+use crate::{Setting, Settings};
+
+/// One warning per reason for those of `rows` that have no effect.
+pub fn warnings<'a>(rows: impl IntoIterator<Item = &'a Setting>) -> Vec<String> {
+    let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for row in rows {
+        if let Effect::Inert(reason) = row.effect {
+            by_reason.entry(reason).or_default().push(row.key);
+        }
+    }
+    by_reason
+        .iter()
+        .map(|(reason, keys)| format!("ignoring {}: {reason}", keys.join(", ")))
+        .collect()
+}
+
+impl Settings {
+    /// Warnings about static broker settings that have no effect, or probably not the intended one.
+    pub fn warnings(&self) -> Vec<String> {
+        let rows = || self.fixed.keys().filter_map(|key| broker::find(key).ok());
+        let mut all = warnings(rows());
+        let mut ignore = |key: &str, reason: &str| all.push(format!("ignoring {key}: {reason}"));
+        for row in rows() {
+            for alias in row.aliases {
+                if self.fixed.get(alias.key).is_some_and(|value| *value != self.fixed[row.key]) {
+                    ignore(alias.key, &format!("{} takes precedence", row.key));
+                }
+            }
+        }
+        let broker = &self.broker;
+        let has_voters = !broker.controller_quorum_voters.is_empty();
+        if has_voters && !broker.controller_quorum_bootstrap_servers.is_empty() {
+            ignore(
+                "controller.quorum.bootstrap.servers",
+                "controller.quorum.voters takes precedence",
+            );
+        }
+        if !has_voters && !broker.has_controller_role() {
+            ignore(
+                "process.roles",
+                "controller.quorum.voters is empty, so this node is its own controller",
+            );
+        }
+        let (key, interval) = ("broker.heartbeat.interval.ms", broker.broker_heartbeat_interval_ms);
+        if self.fixed.get(key).is_some_and(|value| value.trim().parse() != Ok(interval)) {
+            let reason = format!(
+                "it is too long for the default broker.session.timeout.ms, so {interval} is used; \
+                 set both on every node to change it"
+            );
+            ignore(key, &reason);
+        }
+        for (key, value) in &self.fixed {
+            if ['"', '\'']
+                .iter()
+                .any(|quote| value.starts_with(*quote) && value.trim_end().ends_with(*quote))
+            {
+                all.push(format!("the quotes around {key} are part of its value; remove them"));
+            }
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rows::topic;
+
+    fn ignored(file: &str) -> Vec<String> {
+        let settings = Settings::resolve(crate::properties::parse(file).unwrap()).unwrap();
+        let keys =
+            |warning: &String| warning["ignoring ".len()..warning.find(':').unwrap()].to_owned();
+        settings.warnings().iter().map(keys).collect()
+    }
+
+    #[test]
+    fn settings_without_effect_are_named() {
+        assert_eq!(
+            ignored("num.partitions=3\nbroker.id=2\nbroker.heartbeat.interval.ms=500"),
+            [""; 0]
+        );
+        for (file, keys) in [
+            ("num.io.threads=8\nnum.network.threads=3", "num.io.threads, num.network.threads"),
+            ("metadata.log.dir=/fast", "metadata.log.dir"),
+            ("inter.broker.protocol.version=3.6", "inter.broker.protocol.version"),
+            ("node.id=1\nbroker.id=2", "broker.id"),
+            ("process.roles=broker", "process.roles"),
+            ("broker.heartbeat.interval.ms=2000", "broker.heartbeat.interval.ms"),
+            (
+                "controller.quorum.voters=1@a:1\ncontroller.quorum.bootstrap.servers=b:1",
+                "controller.quorum.bootstrap.servers",
+            ),
+        ] {
+            assert_eq!(ignored(file), [keys]);
+        }
+    }
+
+    #[test]
+    fn every_row_that_claims_an_effect_is_read() {
+        let read = || crate::BrokerConfig::ROWS.iter().chain(topic::rows());
+        for row in broker::rows().filter(|row| row.effect == Effect::Acts) {
+            let reads_it = |it: &Setting| {
+                it.key == row.key || it.aliases.iter().any(|alias| alias.key == row.key)
+            };
+            assert!(read().any(|it| it.effect == Effect::Acts && reads_it(it)), "{}", row.key);
+        }
+    }
+
+    #[test]
+    fn a_quoted_value_is_named() {
+        let settings =
+            Settings::resolve(crate::properties::parse("log.dirs=\"/data\"").unwrap()).unwrap();
+        assert_eq!(
+            settings.warnings(),
+            ["the quotes around log.dirs are part of its value; remove them"]
+        );
+    }
+}
