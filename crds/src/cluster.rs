@@ -529,6 +529,7 @@ reasons! {
         NewerImage: "The operator comes with another image than the brokers run; they go on with theirs.",
         Soaking: "All brokers run a new version that is not final yet: the way back is open.",
         Fenced: "A broker is kept stopped, as somebody asked; the others serve.",
+        OutOfMemory: "A broker was killed because it ran out of memory. Used in a Warning Event.",
         ForcedDelete: "A broker's pod was deleted while it ran: nobody was asked whether it could be missed.",
         AcceptedRisk: "A broker is restarted although partitions need it: they have no replica to spare, so waiting would not help.",
         BucketAnswers: "The bucket does what the brokers ask of it.",

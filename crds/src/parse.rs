@@ -10,8 +10,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::LazyLock;
 
-use kube::CustomResourceExt;
 use serde::de::{DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::{Map, Number, Value};
@@ -20,6 +20,13 @@ use serde_saphyr::Spanned;
 use crate::rules::{Declared, FieldError, broken_rules};
 use crate::schema::{self, field_path, item_path, nearest};
 use crate::{API_VERSION, Cluster, ConsumerGroup, GROUP, Kind, Resource, Topic};
+
+/// The most YAML documents in one text.
+const DOCUMENTS_MAX: usize = 20_000;
+/// The most keys and values in one text.
+const NODES_MAX: usize = 1_000_000;
+/// The deepest nesting.
+const DEPTH_MAX: usize = 64;
 
 /// Why a document is not a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,13 +67,67 @@ impl std::error::Error for ParseError {}
 
 /// Reads all resources of a text of one or more YAML documents. A document with three mistakes yields
 /// three errors; empty documents yield nothing. `source` is the file's name, for the errors.
+///
+/// Like kubectl, it also reads a `List`, and JSON objects that follow each other.
 pub fn parse(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
-    let documents: Vec<Spanned<Node>> = match serde_saphyr::from_multiple(text) {
-        Ok(documents) => documents,
-        Err(error) => return vec![Err(not_yaml(&error, source))],
+    let Some(objects) = json_objects(text) else { return parse_yaml(text, source) };
+    let (mut results, mut lines_before) = (Vec::new(), 0);
+    for object in objects {
+        let in_file = |error: ParseError| ParseError { line: error.line + lines_before, ..error };
+        results.extend(parse_yaml(object, source).into_iter().map(|it| it.map_err(in_file)));
+        lines_before += object.matches('\n').count() as u64;
+    }
+    results
+}
+
+/// Splits a sequence of JSON objects; `None` if `text` is anything else.
+fn json_objects(text: &str) -> Option<Vec<&str>> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<de::IgnoredAny>();
+    let (mut objects, mut start) = (Vec::new(), 0);
+    while let Some(value) = values.next() {
+        value.ok()?;
+        let object = &text[start..values.byte_offset()];
+        if !object.trim_start().starts_with('{') || objects.len() == DOCUMENTS_MAX {
+            return None;
+        }
+        objects.push(object);
+        start = values.byte_offset();
+    }
+    Some(objects)
+}
+
+/// The items of a `List` or `TopicList`, or else the document itself.
+fn items(mut document: Spanned<Node>) -> Vec<Spanned<Node>> {
+    let is_list = |(key, node): &(Spanned<String>, Spanned<Node>)| {
+        key.value == "kind"
+            && matches!(&node.value, Node::Leaf(Value::String(kind)) if kind.ends_with("List"))
     };
+    if let Node::Fields(fields) = &mut document.value
+        && fields.iter().any(is_list)
+        && let Some((_, items)) = fields.iter_mut().find(|(key, _)| key.value == "items")
+        && let Node::List(items) = &mut items.value
+    {
+        return std::mem::take(items);
+    }
+    vec![document]
+}
+
+fn parse_yaml(text: &str, source: &str) -> Vec<Result<Resource, ParseError>> {
+    let options = serde_saphyr::options! {
+        budget: serde_saphyr::budget! {
+            max_documents: DOCUMENTS_MAX,
+            max_nodes: NODES_MAX,
+            max_events: 3 * NODES_MAX,
+            max_depth: DEPTH_MAX,
+        },
+    };
+    let documents: Vec<Spanned<Node>> =
+        match serde_saphyr::from_multiple_with_options(text, options) {
+            Ok(documents) => documents,
+            Err(error) => return vec![Err(not_yaml(&error, source))],
+        };
     let mut results = Vec::new();
-    for document in documents {
+    for document in documents.into_iter().flat_map(items) {
         let mut places = BTreeMap::new();
         let value = located(document, "", &mut places);
         if value.is_null() {
@@ -202,12 +263,16 @@ fn place(places: &Places, path: &str) -> (u64, u64) {
 }
 
 fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
+    static CLUSTER: LazyLock<Value> = LazyLock::new(schema::of::<Cluster>);
+    static TOPIC: LazyLock<Value> = LazyLock::new(schema::of::<Topic>);
+    static CONSUMER_GROUP: LazyLock<Value> = LazyLock::new(schema::of::<ConsumerGroup>);
     match kind(value).map_err(|error| vec![error])? {
-        Kind::Cluster => typed::<Cluster>(value).map(|it| Resource::Cluster(Box::new(it))),
-        Kind::Topic => typed::<Topic>(value).map(|it| Resource::Topic(Box::new(it))),
-        Kind::ConsumerGroup => {
-            typed::<ConsumerGroup>(value).map(|it| Resource::ConsumerGroup(Box::new(it)))
+        Kind::Cluster => {
+            typed::<Cluster>(&CLUSTER, value).map(|it| Resource::Cluster(Box::new(it)))
         }
+        Kind::Topic => typed::<Topic>(&TOPIC, value).map(|it| Resource::Topic(Box::new(it))),
+        Kind::ConsumerGroup => typed::<ConsumerGroup>(&CONSUMER_GROUP, value)
+            .map(|it| Resource::ConsumerGroup(Box::new(it))),
     }
 }
 
@@ -244,9 +309,9 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
     })
 }
 
-fn typed<T>(value: &Value) -> Result<T, Vec<FieldError>>
+fn typed<T>(schema: &Value, value: &Value) -> Result<T, Vec<FieldError>>
 where
-    T: CustomResourceExt + Declared + DeserializeOwned,
+    T: Declared + DeserializeOwned,
 {
     let mut errors = metadata(value);
     // The status in a file is somebody's copy; the truth is the reconciler's.
@@ -254,25 +319,25 @@ where
     if let Some(object) = value.as_object_mut() {
         object.remove("status");
     }
-    errors.extend(schema::check(&schema::of::<T>(), &value));
+    errors.extend(schema::check(schema, &value));
     if !errors.is_empty() {
         return Err(errors);
     }
-    without_null_defaults(&mut value);
+    remove_nulls(&mut value);
     let typed: T = serde_json::from_value(value)
         .map_err(|error| vec![FieldError::new("", error.to_string())])?;
     let broken = broken_rules(None, &typed);
     if broken.is_empty() { Ok(typed) } else { Err(broken) }
 }
 
-/// The schema lets a null through only where a default stands for it.
-fn without_null_defaults(value: &mut Value) {
+/// Removes null fields, which count as absent.
+fn remove_nulls(value: &mut Value) {
     match value {
         Value::Object(object) => {
             object.retain(|_, it| !it.is_null());
-            object.values_mut().for_each(without_null_defaults);
+            object.values_mut().for_each(remove_nulls);
         }
-        Value::Array(items) => items.iter_mut().for_each(without_null_defaults),
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -352,11 +417,13 @@ fn not_yaml(error: &serde_saphyr::Error, source: &str) -> ParseError {
     let first = text.lines().next().unwrap_or_default();
     let first = first.split(" at line ").next().unwrap_or_default();
     let first = first.split(", set ").next().unwrap_or_default();
-    ParseError {
-        source: source.to_owned(),
-        line,
-        column,
-        resource: None,
-        error: Box::new(FieldError::new("", format!("not YAML: {first}"))),
-    }
+    let error = if first.contains("budget breached") {
+        FieldError::new("", "the file is too large or too complex").hint(format!(
+            "split it or use fewer aliases; the limits per file are {DOCUMENTS_MAX} documents, \
+             {NODES_MAX} keys and values, and {DEPTH_MAX} levels of nesting"
+        ))
+    } else {
+        FieldError::new("", format!("not YAML: {first}"))
+    };
+    ParseError { source: source.to_owned(), line, column, resource: None, error: Box::new(error) }
 }

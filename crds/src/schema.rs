@@ -115,7 +115,7 @@ fn fields(
     let known = known.unwrap_or(&no_fields);
     for required in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
         let required = required.as_str().unwrap_or_default();
-        if !object.contains_key(required) {
+        if object.get(required).is_none_or(Value::is_null) {
             errors.push(FieldError::new(field_path(path, required), "is required"));
         }
     }
@@ -123,8 +123,8 @@ fn fields(
         let path = field_path(path, key);
         match (known.get(key), additional) {
             (Some(schema), _) => {
-                // A null where the schema has a default means the default, as on Kubernetes.
-                if !(value.is_null() && schema.get("default").is_some()) {
+                // A null field counts as absent, as on Kubernetes.
+                if !value.is_null() {
                     node(schema, value, &path, errors);
                 }
             }
@@ -142,7 +142,8 @@ fn fields(
             }
         }
     }
-    count(schema, ("minProperties", "maxProperties"), object.len(), "fields", path, errors);
+    let present = object.values().filter(|value| !value.is_null()).count();
+    count(schema, ("minProperties", "maxProperties"), present, "fields", path, errors);
 }
 
 fn list(schema: &Map<String, Value>, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {

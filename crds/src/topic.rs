@@ -221,6 +221,10 @@ pub struct Drift {
     pub keys: Vec<String>,
 }
 
+/// The topic was deleted outside of Klamm and created again without its records. The condition stays, and its
+/// `lastTransitionTime` is the latest occurrence.
+pub const RECORDS_LOST: &str = "RecordsLost";
+
 reasons! {
     /// Why a Topic is, or is not, `Ready`.
     TopicReason {
@@ -239,6 +243,7 @@ reasons! {
         InvalidSpec: "The spec breaks a rule.",
         Conflict: "Another resource, or `existing: Fail`, stands in the way.",
         RecreatedExternally: "The topic was deleted and created again by somebody else.",
+        DeletedExternally: "A client deleted the topic, and it was created again without its records. Used in a Warning Event and in the `RecordsLost` condition.",
         StepFailed: "The brokers refused or failed a step; it is tried again.",
         Paused: "Reconciliation is paused.",
         Deleting: "The resource is being deleted.",

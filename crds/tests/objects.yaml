@@ -437,8 +437,11 @@
   blames: ['spec.config["segment.ms"]']
 - case: a null
   kind: Topic
-  spec: {clusterRef: {name: demo}, partitions: null}
-  blames: [spec.partitions]
+  spec: {clusterRef: {name: demo}, partitions: null, config: null}
+- case: a null for a required field
+  kind: Topic
+  spec: {clusterRef: null}
+  blames: [spec.clusterRef]
 - case: a null for a default
   kind: Topic
   spec: {clusterRef: {name: demo}, paused: null}

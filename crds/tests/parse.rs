@@ -105,9 +105,9 @@ fn a_value_of_the_wrong_type_is_shown_with_its_place() {
         ]],
     );
     check(
-        &topic("  partitions:\n"),
+        &topic("  config: {a: }\n"),
         &expect![
-            "orders.yaml:8:3: Topic orders: spec.partitions: expected a whole number, found nothing; hint: leave the field out, or give it a value"
+            "orders.yaml:8:12: Topic orders: spec.config.a: expected a text, found nothing; hint: leave the field out, or give it a value"
         ],
     );
 }
@@ -306,4 +306,40 @@ fn what_a_cluster_says_of_its_bucket_becomes_settings() {
     assert_eq!(settings("mode: ReadOnly"), copy);
     let heir = ["klamm.tier.restore=true", "klamm.tier.takeover=AAAAAAAAAAAAAAAAAAAAAg"];
     assert_eq!(settings("takeover: AAAAAAAAAAAAAAAAAAAAAg")[4..], heir);
+}
+
+fn json_topic(name: &str, partitions: i32) -> String {
+    let spec = serde_json::json!({ "clusterRef": { "name": "demo" }, "partitions": partitions, "config": null });
+    let metadata = serde_json::json!({ "name": name });
+    format!(
+        r#"{{"apiVersion":"klamm.io/v1alpha1","kind":"Topic","metadata":{metadata},"spec":{spec}}}"#
+    )
+}
+
+#[test]
+fn lists_and_json_lines_are_read_as_kubectl_reads_them() {
+    let (a, b) = (json_topic("a", 1), json_topic("b", 0));
+    for (text, line) in [
+        (format!("{a}\n\n{b}\n"), 3),
+        (format!("apiVersion: v1\nitems:\n- {a}\n- {b}\nkind: List\n"), 4),
+        (format!("{{\"kind\":\"TopicList\",\"items\":[{a},\n{b}]}}"), 2),
+    ] {
+        let parsed = crds::parse(&text, "file").into_iter();
+        let parsed: Vec<_> = parsed
+            .map(|it| it.map(|it| it.key().name).map_err(|it| (it.line, it.error.path)))
+            .collect();
+        assert_eq!(
+            parsed,
+            [Ok("a".to_owned()), Err((line, "spec.partitions".to_owned()))],
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn many_documents_are_read_and_the_limit_is_stated() {
+    let text = format!("---\n{}\n", json_topic("a", 1)).repeat(1_100);
+    assert_eq!(crds::parse(&text, "file").iter().flatten().count(), 1_100);
+    let error = crds::parse(&"---\na: 1\n".repeat(20_001), "file").remove(0).unwrap_err();
+    assert!(error.to_string().contains("20000 documents"), "{error}");
 }

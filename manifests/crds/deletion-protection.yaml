@@ -1,5 +1,5 @@
-# Whoever deletes a Cluster with deletionProtection, or the kinds themselves, is told what to do first: with a kind go all
-# its resources, and with a Topic goes its topic where the Topic says so. Nothing keeps a namespace from going.
+# Denies deleting a Cluster that has deletionProtection, and deleting the Klamm CRDs. Deleting a CRD deletes all its
+# resources and, depending on their deletion policies, their data. Namespace deletion is not blocked.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -50,7 +50,7 @@ spec:
         has(oldObject.metadata.annotations) && 'klamm.io/deletion' in oldObject.metadata.annotations
         && oldObject.metadata.annotations['klamm.io/deletion'] == 'allowed'
       messageExpression: >-
-        'with ' + oldObject.metadata.name + ' all its resources would be deleted, and what they stand for as they say; hint: kubectl annotate crd ' + oldObject.metadata.name + ' klamm.io/deletion=allowed'
+        'deleting ' + oldObject.metadata.name + ' would delete all its resources and, depending on their deletion policies, their data; hint: kubectl annotate crd ' + oldObject.metadata.name + ' klamm.io/deletion=allowed'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

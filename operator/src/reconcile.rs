@@ -467,9 +467,16 @@ impl Reconciler {
         }
     }
 
-    /// Emits an event when `Ready` changes its reason.
+    /// Emits an event when `Ready` changes its reason, and a warning when records were lost.
     fn tell(&self, about: &Key, old: &[crds::Condition], new: &[crds::Condition]) {
         use crds::conditions::{ConditionStatus, READY, STALLED, get};
+        use crds::topic::RECORDS_LOST;
+        if let Some(lost) = get(new, RECORDS_LOST)
+            && get(old, RECORDS_LOST) != Some(lost)
+        {
+            let (reason, message) = (lost.reason.clone(), lost.message.clone());
+            self.platform.emit(Event { about: about.clone(), is_warning: true, reason, message });
+        }
         let Some(ready) = get(new, READY) else { return };
         if get(old, READY).is_some_and(|it| it.reason == ready.reason) {
             return;

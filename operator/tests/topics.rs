@@ -203,6 +203,24 @@ fn a_topic_that_somebody_deleted_is_created_again() {
     assert_eq!(drift.map(|it| it.keys), Some(vec!["topic".to_owned()]));
 }
 
+#[test]
+fn each_external_deletion_is_a_warning_and_stays_in_the_status() {
+    let place = place("partitions: 3");
+    let mut now = settle(&place, 0);
+    for deletions in 0..3 {
+        now = settle(&place, now + 60);
+        let status = place.topic("orders").and_then(|it| it.status).expect("it has a status");
+        let lost = crds::conditions::get(&status.conditions, "RecordsLost");
+        assert_eq!(lost.is_some(), deletions > 0);
+        let events = place.events.borrow().clone();
+        let warnings: Vec<_> =
+            events.iter().filter(|it| it.is_warning).map(|it| &it.reason).collect();
+        assert_eq!(warnings, vec!["DeletedExternally"; deletions]);
+        place.model.state.borrow_mut().topics.clear();
+        now = settle(&place, now);
+    }
+}
+
 /// A broker that hears nothing of the others tells what was before.
 #[test]
 fn a_topic_that_is_not_shown_for_a_moment_stays_its_resources_own() {
@@ -215,6 +233,7 @@ fn a_topic_that_is_not_shown_for_a_moment_stays_its_resources_own() {
         settle(&place, now + 2);
         let ready = place.topic_ready("orders");
         assert!(ready.starts_with("True"), "{policy}: {ready}");
+        assert!(place.events.borrow().iter().all(|it| it.reason != "DeletedExternally"));
     }
 }
 

@@ -252,6 +252,7 @@ fn set_conditions(
         | R::NotYetGrown
         | R::NewerImage
         | R::Soaking
+        | R::OutOfMemory
         | R::ForcedDelete
         | R::AcceptedRisk
         | R::BucketAnswers

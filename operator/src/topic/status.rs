@@ -1,7 +1,7 @@
 //! Says what a person reads about a Topic. Pure.
 
 use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
-use crds::topic::{Drift, ExistingPolicy, TopicReason};
+use crds::topic::{Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
 use crds::{Topic, TopicStatus};
 
 use super::{Observed, Outcome, Plan, Refused, Step};
@@ -10,6 +10,9 @@ use crate::now::Now;
 
 /// Keys of `status.drift`, at most.
 const MAX_DRIFT_KEYS: usize = 10;
+
+/// The key in `status.drift` that stands for a deleted topic.
+const DELETED: &str = "topic";
 
 /// The status after a pass. `seen` is what was seen after the steps.
 pub fn status(
@@ -55,7 +58,7 @@ pub fn status(
     }
     let mut drifted = drifted(topic, &old, outcome);
     if is_gone {
-        drifted.push("topic".to_owned());
+        drifted.push(DELETED.to_owned());
     }
     if !drifted.is_empty() {
         status.drift = Some(Drift {
@@ -66,7 +69,29 @@ pub fn status(
     }
     let (reason, message) = verdict(topic, &old, &status, refused, outcome);
     set_conditions(&mut status, topic, reason, &message, now);
+    // Only a successful creation proves the deletion: a lagging broker may just have omitted the topic.
+    let was_deleted = old.drift.is_some_and(|drift| drift.keys.iter().any(|key| key == DELETED));
+    if was_deleted && outcome.done.iter().any(|step| matches!(step, Step::Create(_))) {
+        conditions::clear(&mut status.conditions, RECORDS_LOST);
+        conditions::set(&mut status.conditions, records_lost(topic, now));
+    }
     status
+}
+
+fn records_lost(topic: &Topic, now: Now) -> Condition {
+    Condition {
+        type_: RECORDS_LOST.to_owned(),
+        status: ConditionStatus::True,
+        reason: TopicReason::DeletedExternally.as_str().to_owned(),
+        message: format!(
+            "topic {} was deleted outside of this resource and recreated empty at {}; hint: search \
+             the broker logs for the client that deleted it",
+            topic.topic_name(),
+            now.rfc3339()
+        ),
+        observed_generation: topic.metadata.generation,
+        last_transition_time: now.rfc3339(),
+    }
 }
 
 fn verdict(
@@ -154,7 +179,9 @@ fn set_conditions(
 ) {
     use TopicReason as R;
     let (ready, reconciling, stalled) = match reason {
-        R::Created | R::Adopted | R::InSync | R::DriftCorrected => (true, false, false),
+        R::Created | R::Adopted | R::InSync | R::DriftCorrected | R::DeletedExternally => {
+            (true, false, false)
+        }
         R::Syncing | R::MovingReplicas | R::ClusterNotReady | R::StepFailed | R::Deleting => {
             (false, true, false)
         }

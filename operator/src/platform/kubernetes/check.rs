@@ -21,7 +21,7 @@ pub fn check(world: World, options: Options) -> LocalFuture<Result<String, Strin
 }
 
 async fn ask(world: &World, options: &Options) -> Result<String, String> {
-    let client = Client::try_default().await;
+    let client = super::kubeconfig::client().await;
     let client = client.map_err(|error| format!("no way to a Kubernetes API server: {error}"))?;
     for namespace in super::run::scopes(options) {
         let namespace = namespace.as_deref();

@@ -44,6 +44,7 @@ mod events;
 #[cfg(test)]
 mod fake;
 mod http;
+mod kubeconfig;
 mod lease;
 mod machines;
 mod metrics;
@@ -209,6 +210,27 @@ impl Kubernetes {
                  the others can do without it"
             ),
         });
+    }
+
+    /// A warning if `object` is a pod that shows an out-of-memory kill which its cached version does not.
+    fn oom_warning(&self, object: &serde_json::Value) -> Option<Event> {
+        let killed_at = pods::oom_killed_at(object)?;
+        let before = self.cache.borrow().object(object)?;
+        let about = cache::cluster_of_object(object)?;
+        (pods::oom_killed_at(&before) != Some(killed_at)).then(|| Event {
+            about,
+            is_warning: true,
+            reason: ClusterReason::OutOfMemory.as_str().to_owned(),
+            message: pods::oom_message(object),
+        })
+    }
+
+    /// Takes a new or changed object from a watch.
+    fn observe(&self, watched: Watched, object: serde_json::Value, woken: &watch::Woken) {
+        if let Some(warning) = self.oom_warning(&object) {
+            self.emit(warning);
+        }
+        woken.note(self.cache.borrow_mut().applied(watched, object));
     }
 
     async fn stop_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {

@@ -102,6 +102,23 @@ pub(super) fn is_running(pod: &Value) -> bool {
     !broker_of(&pod["status"]["containerStatuses"])["state"]["running"].is_null()
 }
 
+/// When the pod's broker was killed for lack of memory, if that is how it last ended.
+pub(super) fn oom_killed_at(pod: &Value) -> Option<&Value> {
+    let container = broker_of(&pod["status"]["containerStatuses"]);
+    let ended =
+        container["state"].get("terminated").unwrap_or(&container["lastState"]["terminated"]);
+    (ended["reason"] == "OOMKilled").then(|| &ended["finishedAt"])
+}
+
+/// Explains an out-of-memory kill of the broker in `pod`.
+pub(super) fn oom_message(pod: &Value) -> String {
+    format!(
+        "the broker in pod {} ran out of memory and was killed (OOMKilled); hint: raise \
+         template.resources.limits.memory, or lower klamm.memory.bytes",
+        pod["metadata"]["name"].as_str().unwrap_or_default()
+    )
+}
+
 /// The templates without what the API server adds, so that they compare as equal.
 fn claim_templates(set: &Value) -> Value {
     let mut templates = set["spec"]["volumeClaimTemplates"].clone();
@@ -448,6 +465,9 @@ fn failure(pod: &Value) -> Option<(u8, BrokerFailure)> {
         return Some((3, BrokerFailure::Down(format!("{name}: {reason}: {message}"))));
     }
     if reason == CRASHING {
+        if oom_killed_at(pod).is_some() {
+            return Some((3, BrokerFailure::Down(oom_message(pod))));
+        }
         let last = &container["lastState"]["terminated"];
         let said = last["message"].as_str().unwrap_or_default().trim();
         // A hint may follow it.

@@ -35,7 +35,7 @@ pub fn release(world: World, options: Options) -> LocalFuture<Result<usize, Stri
 }
 
 async fn let_go(world: &World, options: &Options) -> Result<usize, String> {
-    let client = Client::try_default().await;
+    let client = super::kubeconfig::client().await;
     let client = client.map_err(|error| format!("no way to a Kubernetes API server: {error}"))?;
     let tenure = Tenure::new(world.clone());
     let Options { namespace, lease, identity, .. } = options;

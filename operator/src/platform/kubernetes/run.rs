@@ -80,7 +80,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The way to the API server for questions, and the one for watches, on which nothing may be heard for long.
 async fn connect(requests: &Requests) -> Result<(Client, Client), RunError> {
     let no_way = |error: &dyn std::fmt::Display| RunError::NoCluster(error.to_string());
-    let watching = Config::infer().await.map_err(|error| no_way(&error))?;
+    let watching = super::kubeconfig::infer().await.map_err(|error| no_way(&error))?;
     let mut asking = watching.clone();
     asking.read_timeout = Some(ANSWER_MAX);
     asking.reset_reader_on_write = true;

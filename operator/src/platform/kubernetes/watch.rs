@@ -146,7 +146,7 @@ pub(super) async fn follow(
             Ok(Some(Event::InitApply(object))) => {
                 let object = value(watched, object);
                 listed.extend(name_of(&object));
-                woken.note(kubernetes.cache.borrow_mut().applied(watched, object));
+                kubernetes.observe(watched, object, &woken);
             }
             Ok(Some(Event::InitDone)) => {
                 let of = |(namespace_of, _): &(String, String)| {
@@ -165,7 +165,7 @@ pub(super) async fn follow(
             }
             Ok(Some(Event::Apply(object))) => {
                 let object = value(watched, object);
-                woken.note(kubernetes.cache.borrow_mut().applied(watched, object));
+                kubernetes.observe(watched, object, &woken);
             }
             Ok(Some(Event::Delete(object))) => {
                 let object = value(watched, object);

@@ -283,3 +283,26 @@ fn pods_that_go_while_their_broker_runs_are_counted() {
         }
     });
 }
+
+#[test]
+fn each_out_of_memory_kill_is_one_warning() {
+    run(async |bench| {
+        let ended = |reason: &str, at: &str| json!({ "terminated": { "reason": reason, "finishedAt": at } });
+        let running = || json!({ "running": {} });
+        for (state, last, is_new) in [
+            (running(), json!({}), false),
+            (ended("OOMKilled", "1"), json!({}), true),
+            (running(), ended("OOMKilled", "1"), false),
+            (running(), ended("OOMKilled", "2"), true),
+            (ended("Completed", "3"), ended("OOMKilled", "2"), false),
+        ] {
+            let broker = json!({ "name": "broker", "state": state, "lastState": last });
+            let pod = pod("demo-0", &json!({ "containerStatuses": [broker] }));
+            let warning = bench.kubernetes.oom_warning(&pod);
+            let warning = warning.as_ref().map(|it| (it.is_warning, &*it.reason, &*it.about.name));
+            assert_eq!(warning, is_new.then_some((true, "OutOfMemory", "demo")), "{pod}");
+            bench.server.put(Watched::Pod, pod);
+            bench.show();
+        }
+    });
+}
