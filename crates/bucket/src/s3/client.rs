@@ -10,8 +10,10 @@ use aws_sdk_s3::config::retry::{RetryConfig, RetryPartition, TokenBucket};
 use aws_sdk_s3::config::timeout::TimeoutConfig;
 use aws_sdk_s3::config::{
     Builder, IdentityCache, Region, RequestChecksumCalculation, ResponseChecksumValidation,
-    SharedHttpClient, StalledStreamProtectionConfig,
+    RuntimeComponents, SharedHttpClient, StalledStreamProtectionConfig,
 };
+use aws_smithy_http_client::ConnectorBuilder;
+use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use config::BrokerConfig;
@@ -160,11 +162,17 @@ impl Access {
         };
         let context = TlsContext::builder().with_trust_store(trusted).build();
         let context = context.map_err(|error| BucketError::Refused(error.to_string()))?;
-        let tls = Provider::Rustls(CryptoMode::AwsLc);
-        Ok(aws_smithy_http_client::Builder::new()
-            .tls_provider(tls)
-            .tls_context(context)
-            .build_https())
+        // `build_https` would ignore HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+        let builder = aws_smithy_http_client::Builder::new();
+        Ok(builder.build_with_connector_fn(move |settings, components| {
+            let mut connector = ConnectorBuilder::default()
+                .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
+                .tls_context(context.clone())
+                .proxy_config(ProxyConfig::from_env());
+            connector.set_connector_settings(settings.cloned());
+            connector.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
+            connector.build()
+        }))
     }
 }
 

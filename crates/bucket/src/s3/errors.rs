@@ -70,9 +70,13 @@ impl Store {
                 format!("{self} does not take the session token any more"),
                 &self.correct("the credentials"),
             ),
+            "AccessDenied" if said.message.contains("kms:") => refused(
+                format!("{self} cannot use the KMS key of bucket {name}: {said}"),
+                "check that the key is enabled, and grant kms:GenerateDataKey and kms:Decrypt on it",
+            ),
             "AccessDenied" | "AllAccessDisabled" | "AccountProblem" => refused(
-                format!("{self} does not permit {right} on the bucket {name}"),
-                "permit it to the owner of the credentials, or use others",
+                format!("{self} does not permit {right} on the bucket {name}: {said}"),
+                "grant that permission to the credentials, or use other credentials",
             ),
             "RequestTimeTooSkewed" | "RequestExpired" => refused(
                 format!("the clock of this machine and that of {self} are too far apart"),
@@ -194,6 +198,16 @@ impl Store {
                 "its certificate is not valid at this time".to_owned(),
                 "renew it, or set the clock of this machine",
             ),
+            // rustls has no variant for this error of its verifier.
+            rustls::Error::InvalidCertificate(Bad::Other(other))
+                if other.to_string().contains("CaUsedAsEndEntity") =>
+            {
+                (
+                    "its certificate is marked as a certificate authority (CA:TRUE)".to_owned(),
+                    "issue the server certificate from a separate CA, or create a self-signed one with \
+                 `openssl req -x509 -addext basicConstraints=critical,CA:FALSE`",
+                )
+            }
             rustls::Error::InvalidMessage(_) => {
                 ("it does not speak TLS".to_owned(), "begin klamm.tier.endpoint with http://")
             }
@@ -325,5 +339,21 @@ mod tests {
             error.to_string(),
             "Amazon S3 does not know the access key id; hint: correct AWS_ACCESS_KEY_ID, or set klamm.tier.credentials.dir"
         );
+    }
+
+    #[test]
+    fn a_denial_by_kms_names_the_kms_permissions() {
+        let message = "User: broker is not authorized to perform: kms:GenerateDataKey";
+        let said = Said { status: 403, code: "AccessDenied", message };
+        let error = store(&[]).refusal(&said, "s3:PutObject", "a/key").to_string();
+        assert!(error.contains(message) && error.contains("kms:Decrypt"), "{error}");
+        assert!(!error.contains("s3:PutObject"), "{error}");
+    }
+
+    #[test]
+    fn a_ca_certificate_on_the_server_has_a_remedy() {
+        let cause = rustls::OtherError(Arc::new(io::Error::other("CaUsedAsEndEntity")));
+        let error = store(&[]).no_trust(&CertificateError::Other(cause).into()).to_string();
+        assert!(error.contains("(CA:TRUE); hint: ") && error.contains("CA:FALSE"), "{error}");
     }
 }

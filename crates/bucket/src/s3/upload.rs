@@ -4,8 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::ProvideErrorMetadata;
-use aws_sdk_s3::primitives::ByteStream;
-use aws_sdk_s3::types::{ChecksumAlgorithm, CompletedMultipartUpload, CompletedPart};
+use aws_sdk_s3::primitives::{ByteStream, DateTime};
+use aws_sdk_s3::types::{
+    ChecksumAlgorithm, CompletedMultipartUpload, CompletedPart, MultipartUpload,
+};
 use bytes::Bytes;
 use world::Bucket;
 use world::bucket::{BucketError, Condition, Upload, check_part};
@@ -103,6 +105,8 @@ impl Upload for S3Upload {
     }
 }
 
+/// One sweep stops listing after this many uploads; the next sweep gets the rest.
+const ABORTED_MAX: usize = 10_000;
 const NO_SUCH_UPLOAD: &str = "NoSuchUpload";
 
 async fn begin(store: &Store, client: &Client, key: &str) -> Result<String, BucketError> {
@@ -178,25 +182,74 @@ pub(super) async fn abort(
     prefix: String,
     before_ms: i64,
 ) -> Result<usize, BucketError> {
+    let prefix = store.key(&prefix);
+    let mut uploads = list(&store, &client, &prefix, &prefix).await?;
+    if uploads.is_empty() && !prefix.is_empty() && store.access.endpoint.is_some() {
+        // MinIO treats a prefix as an exact key, but lists all uploads when there is none.
+        uploads = match list(&store, &client, "", &prefix).await {
+            // The credentials may be limited to the prefix.
+            Err(BucketError::Refused(_)) => Vec::new(),
+            listed => listed?,
+        };
+    }
     let mut aborted = 0;
-    let (mut key_marker, mut id_marker) = (None, None);
-    loop {
-        let list = client.list_multipart_uploads().bucket(&store.name).prefix(store.key(&prefix));
-        let list = list.set_key_marker(key_marker).set_upload_id_marker(id_marker);
-        let page = list.send().await;
-        let page =
-            page.map_err(|error| store.explain(&error, "s3:ListBucketMultipartUploads", ""))?;
-        for upload in page.uploads() {
-            let begun_ms = upload.initiated().and_then(|begun| begun.to_millis().ok());
-            if begun_ms.is_none_or(|begun_ms| begun_ms >= before_ms) {
-                continue;
-            }
-            let [key, id] = [upload.key(), upload.upload_id()].map(Option::unwrap_or_default);
+    for upload in uploads {
+        let [key, id] = [upload.key(), upload.upload_id()].map(Option::unwrap_or_default);
+        let begun = match upload.initiated {
+            Some(initiated) => Some(initiated),
+            // SeaweedFS omits the start time. An upload without parts uses no space.
+            None => first_part_time(&store, &client, key, id).await?,
+        };
+        if begun.and_then(|begun| begun.to_millis().ok()).is_some_and(|ms| ms < before_ms) {
             aborted += usize::from(give_up(&store, &client, key, id).await?);
         }
-        if page.is_truncated != Some(true) {
-            return Ok(aborted);
+    }
+    Ok(aborted)
+}
+
+/// Lists the uploads under `requested`, and keeps those whose key starts with `prefix`.
+async fn list(
+    store: &Store,
+    client: &Client,
+    requested: &str,
+    prefix: &str,
+) -> Result<Vec<MultipartUpload>, BucketError> {
+    let (mut uploads, mut markers) = (Vec::new(), (None, None));
+    loop {
+        let list = client.list_multipart_uploads().bucket(&store.name).prefix(requested);
+        let page = list
+            .set_key_marker(markers.0.clone())
+            .set_upload_id_marker(markers.1.clone())
+            .send()
+            .await;
+        let page =
+            page.map_err(|error| store.explain(&error, "s3:ListBucketMultipartUploads", ""))?;
+        let is_ours =
+            |upload: &MultipartUpload| upload.key().is_some_and(|key| key.starts_with(prefix));
+        uploads.extend(page.uploads.into_iter().flatten().filter(is_ours));
+        let next = (page.next_key_marker, page.next_upload_id_marker);
+        let advances = next != markers && next != (None, None);
+        if page.is_truncated != Some(true) || !advances || uploads.len() >= ABORTED_MAX {
+            return Ok(uploads);
         }
-        (key_marker, id_marker) = (page.next_key_marker, page.next_upload_id_marker);
+        markers = next;
     }
 }
+
+/// When the first part of an upload was written, if it has one.
+async fn first_part_time(
+    store: &Store,
+    client: &Client,
+    key: &str,
+    id: &str,
+) -> Result<Option<DateTime>, BucketError> {
+    match client.list_parts().bucket(&store.name).key(key).upload_id(id).send().await {
+        Ok(listed) => Ok(listed.parts().first().and_then(|part| part.last_modified)),
+        Err(error) if error.code() == Some(NO_SUCH_UPLOAD) => Ok(None),
+        Err(error) => Err(store.explain(&error, "s3:ListMultipartUploadParts", key)),
+    }
+}
+
+#[cfg(test)]
+#[path = "upload_test.rs"]
+mod tests;
