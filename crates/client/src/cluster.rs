@@ -23,6 +23,14 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Coordinators remembered; beyond it all are forgotten.
 const COORDINATORS_MAX: usize = 10_000;
 
+/// A failure is reported once it has been retried for this long. Shorter ones are routine, such as a change of leader.
+const REPORT_AFTER: Duration = Duration::from_secs(1);
+/// A timeout that fires this late suggests that this process was suspended.
+const SUSPENDED_AFTER: Duration = Duration::from_secs(1);
+
+/// Receives errors that are being retried.
+type RetryListener = Box<dyn Fn(&Error)>;
+
 /// How a cluster is reached.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -67,6 +75,7 @@ struct Inner {
     /// Whether anybody ever answered: before that, silence is final.
     was_reached: Cell<bool>,
     observer: OnceCell<Observer>,
+    retry_listener: OnceCell<RetryListener>,
 }
 
 impl Cluster {
@@ -80,6 +89,7 @@ impl Cluster {
             coordinators: RefCell::default(),
             was_reached: Cell::new(false),
             observer: OnceCell::new(),
+            retry_listener: OnceCell::new(),
         };
         Self { inner: Rc::new(inner) }
     }
@@ -88,6 +98,13 @@ impl Cluster {
     #[must_use]
     pub fn observed_by(self, observer: Observer) -> Self {
         let _ = self.inner.observer.set(observer);
+        self
+    }
+
+    /// Calls `listener` before each retry of a request that has been failing for a second or more.
+    #[must_use]
+    pub fn on_retry(self, listener: impl Fn(&Error) + 'static) -> Self {
+        let _ = self.inner.retry_listener.set(Box::new(listener));
         self
     }
 
@@ -158,6 +175,18 @@ impl Cluster {
         self.retry_within(self.inner.options.retry_for, attempt).await
     }
 
+    /// As [`Cluster::retry`], for requests that wait at the broker: `retry_for` starts at the first failure.
+    pub(crate) async fn retry_long_poll<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        match attempt().await {
+            Err(error) if error.is_retriable() => self.forget(),
+            done => return done,
+        }
+        self.retry(attempt).await
+    }
+
     /// As [`Cluster::retry`], for another time.
     ///
     /// # Errors
@@ -168,19 +197,34 @@ impl Cluster {
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {
         let clock = &self.inner.world.clock;
-        let until = clock.tick().saturating_add(retry_for);
+        let start = clock.tick();
+        let mut until = start.saturating_add(retry_for);
+        let mut was_suspended = false;
         let mut backoff = BACKOFF_MIN;
         loop {
+            let attempt_start = clock.tick();
             let error = match attempt().await {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
+            if let Error::TimedOut { after, .. } = &error
+                && clock.tick().saturating_sub(attempt_start).saturating_sub(*after)
+                    > SUSPENDED_AFTER
+                && !std::mem::replace(&mut was_suspended, true)
+            {
+                until = clock.tick().saturating_add(retry_for);
+            }
             let is_first_contact =
                 matches!(error, Error::Unreachable { .. }) && !self.inner.was_reached.get();
             if !error.is_retriable() || is_first_contact || clock.tick() >= until {
                 return Err(error);
             }
-            tracing::debug!(%error, "asking again in {backoff:?}");
+            if let Some(listener) = self.inner.retry_listener.get()
+                && clock.tick() >= start + REPORT_AFTER
+            {
+                listener(&error);
+            }
+            tracing::debug!(%error, "retrying in {backoff:?}");
             self.forget();
             // Between half and all of it, so that clients that failed together come back apart.
             let spread = self.inner.world.dice.next_u64("client-backoff") % 512 + 512;

@@ -156,7 +156,7 @@ impl Consumer {
         }
         let cluster = self.cluster.clone();
         self.turn = self.turn.wrapping_add(1);
-        cluster.retry(async || self.poll_once().await).await
+        cluster.retry_long_poll(async || self.poll_once().await).await
     }
 
     async fn poll_once(&mut self) -> Result<Vec<ConsumedRecord>, Error> {

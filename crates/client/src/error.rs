@@ -193,7 +193,9 @@ impl Error {
             Self::Disconnected { .. } => {
                 Some("something listens there, but it may not speak Kafka without TLS; see its log")
             }
-            Self::TimedOut { .. } | Self::NotDelivered { .. } => {
+            Self::NotDelivered { last, .. } if last.contains("; hint: ") => None,
+            Self::NotDelivered { .. } => Some("run `klamm doctor` to find the cause"),
+            Self::TimedOut { .. } => {
                 Some("the broker may be overloaded or still starting; see its log")
             }
             Self::BadAnswer { .. } => Some("does this port speak the Kafka protocol, without TLS?"),
@@ -234,6 +236,9 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             Some("wait for brokers to come back, or lower min.insync.replicas")
+        }
+        ErrorCode::KafkaStorageError | ErrorCode::CoordinatorNotAvailable => {
+            Some("run `klamm doctor` to check for full disks and offline partitions")
         }
         ErrorCode::UnsupportedCompressionType => Some("choose another codec with -z"),
         _ => None,

@@ -32,6 +32,8 @@ use crate::{TopicPartition, assignor};
 pub const PARTITIONS_EVERY: Duration = Duration::from_secs(5);
 /// The newest version of LeaveGroup that names one member.
 const LEAVE_ONE: i16 = 2;
+/// The pause before joining again when another rebalance has started.
+const REJOIN_BACKOFF: Duration = Duration::from_millis(50);
 const PROTOCOL_TYPE: &str = "consumer";
 const RANGE: &str = "range";
 
@@ -264,8 +266,17 @@ impl GroupConsumer {
 
     async fn join(&mut self) -> Result<(), Error> {
         let cluster = self.cluster.clone();
-        let retry_for = cluster.options().retry_for + self.options.rebalance_timeout;
-        let assigned = cluster.retry_within(retry_for, async || self.join_once().await).await?;
+        let clock = &cluster.world().clock;
+        // Rebalances may repeat until the rebalance timeout. Other failures are retried only for `retry_for`.
+        let until = clock.tick() + cluster.options().retry_for + self.options.rebalance_timeout;
+        let assigned = loop {
+            match cluster.retry_long_poll(async || self.join_once().await).await {
+                Err(error) if error.code().is_some_and(can_rejoin) && clock.tick() < until => {
+                    clock.sleep(REJOIN_BACKOFF).await;
+                }
+                joined => break joined?,
+            }
+        };
         let found = self.starting_offsets(&assigned).await?;
         tracing::info!(
             group = self.options.group,
@@ -376,19 +387,12 @@ impl GroupConsumer {
         self.options.rebalance_timeout + self.cluster.options().request_timeout
     }
 
-    /// A refusal, made retriable where joining anew helps: the id is given up if it is not known.
+    /// Checks an error code, and drops a member id that the coordinator does not know.
     fn check(&self, number: i16) -> Result<(), Error> {
-        let checked = Error::check(number, || format!("group {}", self.options.group), None);
-        let Err(error) = &checked else { return checked };
-        match error.code() {
-            Some(ErrorCode::UnknownMemberId) => *self.standing.member_id.borrow_mut() = Str::EMPTY,
-            Some(ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress) => {}
-            _ => return checked,
+        if number == ErrorCode::UnknownMemberId.number() {
+            *self.standing.member_id.borrow_mut() = Str::EMPTY;
         }
-        Err(Error::refused(
-            format!("group {}", self.options.group),
-            ErrorCode::CoordinatorLoadInProgress,
-        ))
+        Error::check(number, || format!("group {}", self.options.group), None)
     }
 
     /// The leader's part: who gets what.
@@ -501,6 +505,11 @@ fn is_lost_membership(code: ErrorCode) -> bool {
             | ErrorCode::UnknownMemberId
             | ErrorCode::FencedInstanceId
     )
+}
+
+/// Whether joining again can resolve this error.
+fn can_rejoin(code: ErrorCode) -> bool {
+    is_lost_membership(code) && code != ErrorCode::FencedInstanceId
 }
 
 /// A version, then the message at that version.

@@ -68,7 +68,8 @@ pub struct ProducerOptions {
     pub linger: Duration,
     /// Records that wait or are under way, in bytes; beyond it [`Producer::send`] waits.
     pub buffer_bytes: usize,
-    /// How long a record is tried, since it was sent. Those that wait for others before them wait no longer than that.
+    /// How long a record is retried, counted from when it was queued or from its partition's last delivery, if that is
+    /// later.
     pub delivery_timeout: Duration,
     /// Whether the brokers may create a topic that does not exist, if their settings allow it.
     pub may_create_topics: bool,
@@ -159,6 +160,8 @@ struct Pending {
 struct Queue {
     waiting: VecDeque<Pending>,
     is_draining: bool,
+    /// Monotonic time of the last successful delivery.
+    delivered_at: Duration,
     /// The largest batch in bytes, where the topic takes none of [`ProducerOptions::batch_bytes`].
     batch_bytes: Option<usize>,
     /// The sequence of the next batch, under [`Identity::turn`].
@@ -366,7 +369,8 @@ impl Inner {
         batch: &[Pending],
     ) -> Result<(Option<i64>, Option<i64>), Error> {
         let oldest = batch.iter().map(|pending| pending.queued_at).min().unwrap_or_default();
-        let waited = self.cluster.world().clock.tick().saturating_sub(oldest);
+        let since = oldest.max(self.queues.borrow()[partition].delivered_at);
+        let waited = self.cluster.world().clock.tick().saturating_sub(since);
         let left = self.options.delivery_timeout.saturating_sub(waited);
         if left.is_zero() {
             return Err(Error::NotDelivered {
@@ -400,6 +404,11 @@ impl Inner {
             }),
             other => other,
         };
+        if outcome.is_ok()
+            && let Some(queue) = self.queues.borrow_mut().get_mut(partition)
+        {
+            queue.delivered_at = self.cluster.world().clock.tick();
+        }
         if let Some(identity) = identity {
             self.settle(partition, identity, count, outcome.is_ok());
         }
