@@ -76,19 +76,22 @@ pub(crate) struct Connect {
         hide_env_values = true,
         value_name = "HOST:PORT",
         value_delimiter = ',',
+        value_parser = with_default_port,
+        aliases = ["brokers", "bootstrap-server"],
         default_value = "127.0.0.1:9092"
     )]
     pub(crate) bootstrap: Vec<String>,
 
-    /// How long a request may take, and how long it is tried again
-    #[arg(
-        long,
-        global = true,
-        value_name = "TIME",
-        default_value = "10s",
-        value_parser = session::duration
-    )]
-    pub(crate) timeout: Duration,
+    /// How long to wait for a response, and how long to retry [default: 10s; produce retries for 2m]
+    #[arg(long, global = true, value_name = "TIME", value_parser = session::duration)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+/// Adds port 9092 to an address that has no port.
+fn with_default_port(address: &str) -> Result<String, std::convert::Infallible> {
+    let address = address.trim();
+    let lacks_port = address.ends_with(']') || !(address.is_empty() || address.contains(':'));
+    Ok(if lacks_port { format!("{address}:9092") } else { address.to_owned() })
 }
 
 /// Whether to wait for what goes on by itself, and how long.
@@ -147,7 +150,10 @@ mod tests {
         let help = command.clone().term_width(100).render_help().to_string();
         let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
         text.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", lines.join("\n").trim_end()));
-        for sub in command.get_subcommands_mut().filter(|sub| sub.get_name() != "help") {
+        for sub in command
+            .get_subcommands_mut()
+            .filter(|sub| sub.get_name() != "help" && !sub.is_hide_set())
+        {
             document(sub, text);
         }
     }
@@ -162,13 +168,15 @@ mod tests {
     fn an_offset_where_kcat_has_it_leads_to_the_right_flag() {
         let said = refused("klamm consume orders -o beginning");
         assert!(said.contains("--from beginning"), "{said}");
+        assert!(!refused("klamm get -o yaml").contains("--from"));
     }
 
     #[test]
     fn bootstrap_servers_are_a_list() {
-        let args = Args::try_parse_from(["klamm", "topic", "list", "-b", "a:1,b:2"]).unwrap();
-        let Command::Topic(topic) = args.command else { unreachable!("it is a topic command") };
-        assert_eq!(topic.connect().bootstrap, ["a:1", "b:2"]);
+        let line = ["klamm", "get", "--brokers", "a:1, localhost,[::1]"];
+        let matches = Args::command().get_matches_from(line);
+        let servers = matches.subcommand().unwrap().1.get_many::<String>("bootstrap").unwrap();
+        assert_eq!(servers.collect::<Vec<_>>(), ["a:1", "localhost:9092", "[::1]:9092"]);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! | 2 | it was not tried: the command line is wrong |
 
 use std::fmt;
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 /// Why a command failed.
@@ -67,8 +67,7 @@ impl Failure {
     /// Tells the person, and gives the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         if self.kind != Kind::OutputClosed {
-            // If standard error is closed as well, the exit code remains.
-            let _ = writeln!(io::stderr().lock(), "{self}");
+            crate::output::note(self);
         }
         match self.kind {
             Kind::Failed => ExitCode::from(1),
@@ -92,7 +91,7 @@ impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let failure = Self::new(&error);
         match error.hint() {
-            Some(hint) => failure.hint(hint),
+            Some(hint) => failure.or_hint(hint),
             None => failure,
         }
     }

@@ -16,6 +16,7 @@ use clap::Parser;
 
 mod args;
 mod commands;
+mod environment;
 mod facts;
 mod failure;
 mod kubectl;
@@ -25,7 +26,9 @@ mod otlp;
 mod output;
 mod screen;
 mod session;
+mod shell;
 mod up;
+mod user_file;
 
 /// Brokers allocate from many threads, and idle ones should give memory back.
 #[global_allocator]
@@ -34,11 +37,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     use_small_pages();
     give_memory_back_soon();
-    let result = if is_plugin() {
-        kubectl::run(kubectl::Args::parse())
-    } else {
-        commands::run(args::Args::parse())
-    };
+    let result = if is_plugin() { kubectl::run() } else { commands::run(args::Args::parse()) };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

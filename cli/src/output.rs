@@ -35,15 +35,16 @@ impl TypedValueParser for FormatParser {
         match value.to_str() {
             Some("text") => Ok(Format::Text),
             Some("json") => Ok(Format::Json),
-            _ => Err(clap::Error::raw(
-                clap::error::ErrorKind::InvalidValue,
-                format!(
-                    "-o {} is no output format: text or json\n  hint: where to begin is chosen \
-                     with --from, for example --from beginning\n",
-                    value.to_string_lossy()
-                ),
-            )
-            .with_cmd(command)),
+            _ => {
+                let value = value.to_string_lossy();
+                let mut message =
+                    format!("unknown output format {value:?}: expected text or json\n");
+                if command.get_name() == "consume" {
+                    message.push_str("  hint: set the start position with --from, for example --from beginning\n");
+                }
+                Err(clap::Error::raw(clap::error::ErrorKind::InvalidValue, message)
+                    .with_cmd(command))
+            }
         }
     }
 
@@ -62,14 +63,40 @@ pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {
 
 /// Writes one line.
 pub(crate) fn line(text: impl std::fmt::Display) -> Result<(), Failure> {
-    writeln!(io::stdout().lock(), "{text}")?;
+    writeln!(io::stdout().lock(), "{}", printable_lines(text))?;
     Ok(())
 }
 
 /// Writes one line to standard error: what a person wants to see and a program does not.
 pub(crate) fn note(text: impl std::fmt::Display) {
     // If standard error is closed, nobody wants to see it.
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", printable_lines(text));
+}
+
+/// Writes a warning to standard error.
+pub(crate) fn warning(text: impl std::fmt::Display) {
+    note(format_args!("warning: {}", printable(&text.to_string())));
+}
+
+/// Replaces control characters with spaces. Clients choose group and client ids, which may contain terminal escapes.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// As [`printable`], but keeps line breaks.
+pub(crate) fn printable_lines(text: impl std::fmt::Display) -> String {
+    text.to_string().replace(|c: char| c.is_control() && c != '\n', " ")
+}
+
+/// Asks the user a question; `None` if there is no terminal.
+pub(crate) fn prompt(question: impl std::fmt::Display) -> Result<Option<String>, Failure> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(None);
+    }
+    write!(io::stderr(), "{question}")?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(Some(answer.trim().to_owned()))
 }
 
 /// A bar that shows how many of `count` are done, and a message; nobody sees it but a person.
@@ -98,9 +125,7 @@ impl Table {
 
     /// Adds a row.
     pub(crate) fn row<C: ToString>(&mut self, cells: impl IntoIterator<Item = C>) {
-        // Clients and groups have any name that they like, also one that a terminal obeys.
-        let harmless = |cell: C| cell.to_string().replace(char::is_control, " ");
-        self.rows.push(cells.into_iter().map(harmless).collect());
+        self.rows.push(cells.into_iter().map(|cell| printable(&cell.to_string())).collect());
     }
 
     /// Whether there is nothing below the heading.

@@ -9,6 +9,7 @@ use crossterm::style::{Attribute, Color, Print, SetAttribute, SetForegroundColor
 use crossterm::terminal::{self, Clear, ClearType};
 
 use crate::failure::Failure;
+use crate::output::printable;
 
 /// Lines of a screen whose size cannot be told.
 const LINES: u16 = 24;
@@ -89,7 +90,7 @@ impl Screen {
                 Tone::Heading => queue!(out, SetAttribute(Attribute::Bold))?,
                 Tone::Alarm => queue!(out, SetForegroundColor(Color::Red))?,
             }
-            queue!(out, Print(text.chars().take(columns).collect::<String>()))?;
+            queue!(out, Print(printable(text).chars().take(columns).collect::<String>()))?;
             if *tone != Tone::Plain {
                 queue!(out, SetAttribute(Attribute::Reset))?;
             }

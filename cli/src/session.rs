@@ -1,5 +1,7 @@
 //! Runs a command's work on one thread, and connects it to brokers.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +19,10 @@ use crate::args::Connect;
 use crate::failure::Failure;
 #[cfg(feature = "otlp")]
 use crate::otlp::export;
+use crate::output;
 
+/// The default of `--timeout`.
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a question is put again by who only looks.
 const OBSERVE_FOR: Duration = Duration::from_secs(1);
 
@@ -94,7 +99,13 @@ async fn try_bucket(bucket: Arc<dyn Bucket>, dice: Arc<dyn Dice>) {
 
 /// The cluster that the command line names.
 pub(crate) fn cluster(connect: &Connect) -> Cluster {
-    Cluster::new(world(), options(connect))
+    let reported = RefCell::new(BTreeSet::new());
+    Cluster::new(world(), options(connect)).on_retry(move |error| {
+        // Once per error code: thousands of partitions may fail for the same reason.
+        if reported.borrow_mut().insert(error.code().map(wire::ErrorCode::number)) {
+            output::warning(format_args!("retrying: {error}"));
+        }
+    })
 }
 
 /// As [`cluster`], to administer it.
@@ -104,7 +115,7 @@ pub(crate) fn admin(connect: &Connect) -> Admin {
 
 /// As [`admin`], to look at a cluster that may be unwell: what is not answered soon is passed over.
 pub(crate) fn observer(connect: &Connect) -> Admin {
-    let retry_for = connect.timeout.min(OBSERVE_FOR);
+    let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVE_FOR);
     Admin::new(Cluster::new(world(), ClusterOptions { retry_for, ..options(connect) }))
 }
 
@@ -112,8 +123,8 @@ fn options(connect: &Connect) -> ClusterOptions {
     ClusterOptions {
         bootstrap: connect.bootstrap.clone(),
         client_id: "klamm".to_owned(),
-        request_timeout: connect.timeout,
-        retry_for: connect.timeout,
+        request_timeout: connect.timeout.unwrap_or(TIMEOUT),
+        retry_for: connect.timeout.unwrap_or(TIMEOUT),
         only_bootstrap: false,
     }
 }

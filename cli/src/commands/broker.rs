@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use broker::Broker;
-use config::Settings;
+use config::kafka_env::KafkaEnvironment;
+use config::{Properties, Settings};
 use operator::cluster::render::FENCED;
 use world::World;
 
 use crate::failure::Failure;
-use crate::{output, session};
+use crate::{environment, output, session, user_file};
 
 /// How often a broker that is kept stopped looks whether it still is.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -26,12 +27,18 @@ pub(crate) struct BrokerArgs {
     /// One more setting, which wins over file and environment; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
+
+    /// Also read settings from KAFKA_* variables and CLUSTER_ID, as Kafka's container images do
+    #[arg(long)]
+    kafka_env: bool,
 }
 
 /// Runs until it is told to stop.
 pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
     let world = session::world();
-    let (settings, is_fenced) = read(args, &world)?;
+    let (settings, is_fenced) = read(args)?;
+    environment::warn_of_kafka_variables(args.kafka_env);
+    settings.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     if is_fenced {
         return stay_fenced(args, &world, settings);
     }
@@ -85,21 +92,22 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
 }
 
 /// The settings, and whether the broker is to be kept stopped.
-fn read(args: &BrokerArgs, world: &World) -> Result<(Settings, bool), Failure> {
-    let file = match &args.config {
-        Some(path) => {
-            let cannot = |error| {
-                Failure::new(format!("cannot read {error}"))
-                    .hint("--config names a file of lines such as log.dirs=/var/lib/klamm")
-            };
-            let bytes = world.disk.read(path).map_err(cannot)?;
-            String::from_utf8(bytes)
-                .map_err(|_| Failure::new(format!("{} is not UTF-8 text", path.display())))?
-        }
-        None => String::new(),
+fn read(args: &BrokerArgs) -> Result<(Settings, bool), Failure> {
+    let file = args.config.as_deref().map(user_file::properties).transpose().map_err(|error| {
+        Failure::new(error)
+            .or_hint("--config takes a properties file with lines such as log.dirs=/var/lib/klamm")
+    })?;
+    let kafka = match args.kafka_env {
+        true => KafkaEnvironment::read(environment::variables()).settings,
+        false => Properties::new(),
     };
-    let mut fixed = config::sources::merge(&file, std::env::vars(), &args.set)
-        .map_err(|error| in_file(args, &error))?;
+    let mut fixed = config::sources::merge_with_kafka(
+        &file.unwrap_or_default(),
+        kafka,
+        environment::variables(),
+        &args.set,
+    )
+    .map_err(|error| in_file(args, &error))?;
     let is_fenced = fixed.remove(FENCED).is_some_and(|it| it == "true");
     let settings = Settings::resolve(fixed).map_err(|error| in_file(args, &error))?;
     Ok((settings, is_fenced))
@@ -111,7 +119,7 @@ fn stay_fenced(args: &BrokerArgs, world: &World, settings: Settings) -> Result<(
     output::note("fenced: nothing is started until `kubectl klamm unfence`");
     session::run(async {
         let is_over = async {
-            while read(args, world).is_ok_and(|(_, is_fenced)| is_fenced) {
+            while read(args).is_ok_and(|(_, is_fenced)| is_fenced) {
                 world.clock.sleep(LOOK_EVERY).await;
             }
         };

@@ -39,16 +39,17 @@ pub(crate) struct DeleteArgs {
 pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut by_dir: BTreeMap<PathBuf, Vec<Key>> = BTreeMap::new();
-    for path in &args.file {
-        for resource in files::read_strictly(&*world.disk, path)? {
-            let cluster = match &resource {
-                Resource::Cluster(_) => resource.key().name,
-                Resource::Topic(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
-                Resource::ConsumerGroup(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
-            };
-            let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster));
-            by_dir.entry(dir).or_default().push(resource.key());
-        }
+    for resource in files::Files::open(&args.file)?.declared().into_values() {
+        let cluster = match &resource {
+            Resource::Cluster(_) => resource.key().name,
+            Resource::Topic(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
+            Resource::ConsumerGroup(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
+        };
+        let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster));
+        by_dir.entry(dir).or_default().push(resource.key());
+    }
+    if by_dir.is_empty() {
+        return Err(Failure::new("the files declare no resources; nothing was deleted"));
     }
     session::run(async {
         for (dir, mut keys) in by_dir {

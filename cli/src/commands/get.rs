@@ -65,6 +65,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
     if files.is_empty() {
         return from_brokers(args);
     }
+    files.iter().flat_map(|file| &file.file_errors).for_each(output::warning);
     let wanted: Vec<(&StatusFile, &Resource)> = files
         .iter()
         .flat_map(|file| file.resources.iter().map(move |resource| (file, resource)))

@@ -33,15 +33,53 @@ impl Page {
     pub(crate) fn tell(&self, broker: &mut BrokerFacts) {
         broker.clock_ahead_ms = self.clock_ahead_ms;
         broker.old_clients = self.text.lines().filter_map(old_client).collect();
+        let partition =
+            |labels| Some(format!("{}-{}", label(labels, "topic")?, label(labels, "partition")?));
+        broker.offline_logs.extend(self.flagged("klamm_log_offline").filter_map(partition));
+        broker.damaged_logs.extend(self.flagged("klamm_log_damaged").filter_map(partition));
+        broker
+            .stray_logs
+            .extend(self.flagged("klamm_stray_logs").filter_map(|it| label(it, "directory")));
+        broker.open_files = self.gauge("klamm_process_open_fds");
+        broker.open_files_max = self.gauge("klamm_process_max_fds");
+    }
+
+    /// The labels of each sample of `metric` that is not 0.
+    fn flagged<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a str> {
+        self.text.lines().filter_map(move |line| {
+            let (labels, value) =
+                line.strip_prefix(metric)?.strip_prefix('{')?.rsplit_once("} ")?;
+            (value != "0").then_some(labels)
+        })
+    }
+
+    /// The value of a gauge without labels.
+    fn gauge(&self, metric: &str) -> Option<u64> {
+        self.text
+            .lines()
+            .find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok())
+    }
+}
+
+/// The value of the label `name` in `a="1",b="2"`.
+fn label(labels: &str, name: &str) -> Option<String> {
+    // Values are quoted like JSON strings, but may contain raw control characters.
+    let labels = crate::output::printable(labels);
+    let mut rest = labels.as_str();
+    loop {
+        let (key, after) = rest.split_once('=')?;
+        let mut values = serde_json::Deserializer::from_str(after).into_iter::<String>();
+        let value = values.next()?.ok()?;
+        if key == name {
+            return Some(value);
+        }
+        rest = after[values.byte_offset()..].strip_prefix(',')?;
     }
 }
 
 fn old_client(line: &str) -> Option<(String, String)> {
-    let labels = line.strip_prefix("klamm_old_client_connections{client_id=")?;
-    let (id, rest) = labels.rsplit_once(",request=\"")?;
-    // Labels are quoted as JSON's texts are, but may have a tab or worse in them.
-    let id = serde_json::from_str(&id.replace(char::is_control, " ")).ok()?;
-    Some((id, rest.split_once('"')?.0.to_owned()))
+    let labels = line.strip_prefix("klamm_old_client_connections{")?;
+    label(labels, "client_id").zip(label(labels, "request"))
 }
 
 /// Asks whoever listens on `host:port` for its metrics.
@@ -90,12 +128,12 @@ fn read(answer: &str, asked_ms: i64) -> Result<Page, String> {
 
 /// The pages of the brokers that serve them where this machine can ask, by broker. Notes what they tell.
 pub(crate) async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
-    let ways = facts.brokers.iter().filter_map(|(id, broker)| {
-        let (host, port) = way(&broker.address, broker.settings.get(LISTENER)?)?;
-        Some((*id, host, port))
+    let ways = facts.brokers.iter().filter(|(_, broker)| broker.is_serving).map(|(id, broker)| {
+        (*id, broker.settings.get(LISTENER).and_then(|listener| way(&broker.address, listener)))
     });
-    let ask = |(id, host, port): (i32, String, u16)| async move {
-        (id, metrics(world, &host, port).await)
+    let ask = async |(id, way): (i32, Option<(String, u16)>)| match way {
+        Some((host, port)) => (id, metrics(world, &host, port).await),
+        None => (id, Err(format!("{LISTENER} is off or not reachable from this machine"))),
     };
     // All at once: where a firewall swallows the question, each takes as long as it may.
     let answers = join_all(ways.map(ask)).await;
@@ -108,7 +146,8 @@ pub(crate) async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, Str
                 }
                 pages.insert(id, page.text);
             }
-            Err(why) => facts.lack(&format!("the metrics of broker {id}"), &why),
+            Err(why) => facts
+                .lack(&format!("metrics of broker {id} (damaged logs, open files, clock)"), &why),
         }
     }
     pages
@@ -157,5 +196,21 @@ mod tests {
         assert_eq!(way("[fd00::7]:9092", "[::1]:9644"), None);
         assert_eq!(way("10.0.0.7:9092", "127.0.0.1:9644"), None);
         assert_eq!(way("10.0.0.7:9092", ""), None, "nobody serves them");
+    }
+
+    #[test]
+    fn storage_problems_are_read_from_the_metrics() {
+        let text = r#"klamm_log_offline{topic="t",partition="0"} 1
+klamm_log_offline{topic="t",partition="1"} 0
+klamm_log_damaged{partition="7",topic="u"} 1
+klamm_stray_logs{directory="v-0.x-stray"} 1
+klamm_process_open_fds 9
+klamm_process_max_fds 1024"#;
+        let mut broker = BrokerFacts::default();
+        Page { text: text.to_owned(), clock_ahead_ms: None }.tell(&mut broker);
+        let logs =
+            [broker.offline_logs, broker.damaged_logs, broker.stray_logs].map(Vec::from_iter);
+        assert_eq!(logs, [["t-0"], ["u-7"], ["v-0.x-stray"]]);
+        assert_eq!((broker.open_files, broker.open_files_max), (Some(9), Some(1024)));
     }
 }

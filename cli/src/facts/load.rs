@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::{MemberDescription, OffsetAt};
 use client::{Admin, Broker, Error, Isolation, PartitionMetadata, TopicPartition};
+use wire::ErrorCode;
 
 use super::{
     BrokerFacts, Facts, GroupFacts, MemberFacts, OffsetFacts, PartitionFacts, StorageFacts,
@@ -85,7 +86,15 @@ pub(super) async fn add_offsets(
                     }
                 }
             }
-            Err(error) => facts.lack(&format!("the offsets of what broker {leader} leads"), &error),
+            Err(error) => {
+                // This names only the first such partition. The broker's metrics name all of them.
+                if let Error::Refused { about, code: ErrorCode::KafkaStorageError, .. } = &error
+                    && let Some(broker) = facts.brokers.get_mut(&leader)
+                {
+                    broker.offline_logs.insert(about.clone());
+                }
+                facts.lack(&format!("partition offsets on broker {leader}"), &error);
+            }
         }
     }
 }
@@ -124,7 +133,10 @@ async fn add_storage(admin: &Admin, facts: &mut Facts) {
 async fn add_groups(admin: &Admin, groups_max: usize, facts: &mut Facts) {
     let listed = match admin.list_groups().await {
         Ok(listed) => listed,
-        Err(error) => return facts.lack("the groups", &error),
+        Err(error) => {
+            facts.groups_error = error.code().map(|_| error.to_string());
+            return facts.lack("consumer groups", &error);
+        }
     };
     for listed in listed.into_iter().take(groups_max) {
         match group(admin, &listed.id).await {

@@ -36,7 +36,7 @@ impl LookArgs {
     /// All that can be known on this machine: what brokers tell, their metrics, and what is declared here.
     pub(crate) fn everything(&self) -> Result<(Facts, BTreeMap<i32, String>), Failure> {
         let mut facts = self.at_brokers()?;
-        facts.resources = declared_here(&facts.cluster_id);
+        add_declared(&mut facts);
         session::run(async {
             let pages = http::pages(&session::world(), &mut facts).await;
             Ok((facts, pages))
@@ -44,15 +44,24 @@ impl LookArgs {
     }
 }
 
-/// The resources of the `klamm up` in this folder whose Cluster has this id.
-fn declared_here(cluster_id: &str) -> Vec<ResourceFacts> {
-    // A file that cannot be read is no reason not to look at brokers.
-    let files = status_file::find(&*session::world().disk, None).unwrap_or_default();
+/// Adds the resources of the `klamm up` that runs this cluster, if it is on this machine.
+fn add_declared(facts: &mut Facts) {
+    let disk = session::world().disk;
+    let mut files = status_file::find(&*disk, None).unwrap_or_else(|failure| {
+        facts.lack("declared resources", &failure.message());
+        Vec::new()
+    });
+    // With `klamm up --data-dir`, the status is in the log directory of the first broker.
+    let dirs = facts.brokers.values().filter_map(|broker| broker.settings.get("log.dirs"));
+    files.extend(dirs.filter_map(|dir| status_file::read(&*disk, dir.as_ref()).ok()?));
     let id_of = |resource: &Resource| match resource {
         Resource::Cluster(it) => it.status.as_ref()?.cluster_id.clone(),
         Resource::Topic(_) | Resource::ConsumerGroup(_) => None,
     };
-    let is_it = |resource: &Resource| id_of(resource).is_some_and(|id| id == cluster_id);
+    let is_it = |resource: &Resource| id_of(resource).is_some_and(|id| id == facts.cluster_id);
     let file = files.into_iter().find(|file| file.resources.iter().any(is_it));
-    file.iter().flat_map(|file| &file.resources).map(ResourceFacts::from).collect()
+    if let Some(file) = file {
+        facts.resources = file.resources.iter().map(ResourceFacts::from).collect();
+        facts.file_errors = file.file_errors;
+    }
 }

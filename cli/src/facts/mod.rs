@@ -12,7 +12,7 @@
 //!
 //! What is absent: opinions. They are in `commands/doctor/findings/`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crds::cluster::ClusterReason;
@@ -66,6 +66,10 @@ pub(crate) struct Facts {
     pub(crate) is_kubernetes: bool,
     /// What is declared, with what is said about it.
     pub(crate) resources: Vec<ResourceFacts>,
+    /// Why `klamm up` cannot read files or documents.
+    pub(crate) file_errors: Vec<String>,
+    /// The error with which a broker refused to list its groups.
+    pub(crate) groups_error: Option<String>,
     /// What could not be asked, and why.
     pub(crate) unknown: Vec<String>,
 }
@@ -84,6 +88,8 @@ pub(crate) struct BrokerFacts {
     pub(crate) is_serving: bool,
     /// Whether it is drained, cordoned, or about to stop.
     pub(crate) is_leaving: bool,
+    /// Whether all of its replicas are being moved away.
+    pub(crate) is_draining: bool,
     /// Whether a person keeps it stopped (`kubectl klamm fence`).
     pub(crate) is_kept_stopped: bool,
     /// What it stores, if it tells.
@@ -96,6 +102,16 @@ pub(crate) struct BrokerFacts {
     pub(crate) clock_ahead_ms: Option<i64>,
     /// Clients that ask it as before Kafka 2.1: their ids, and what, as `Fetch v4`.
     pub(crate) old_clients: Vec<(String, String)>,
+    /// Replicas whose log cannot be opened, as `topic-partition`.
+    pub(crate) offline_logs: BTreeSet<String>,
+    /// Replicas in which a corrupt batch was found, as `topic-partition`.
+    pub(crate) damaged_logs: BTreeSet<String>,
+    /// Directories with a log that the metadata does not know.
+    pub(crate) stray_logs: BTreeSet<String>,
+    /// Open file descriptors.
+    pub(crate) open_files: Option<u64>,
+    /// The limit of open file descriptors.
+    pub(crate) open_files_max: Option<u64>,
 }
 
 /// What a broker stores.
@@ -241,7 +257,7 @@ pub(crate) struct ResourceFacts {
 impl Facts {
     /// Notes what could not be asked, once.
     pub(crate) fn lack(&mut self, what: &str, why: &impl std::fmt::Display) {
-        let told = format!("{what}: {why}");
+        let told = crate::output::printable(&format!("{what}: {why}"));
         if !self.unknown.contains(&told) {
             self.unknown.push(told);
         }

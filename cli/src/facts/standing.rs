@@ -144,6 +144,7 @@ fn note(facts: &mut Facts, found: &BrokerStanding) {
     });
     broker.is_up = !found.is_fenced;
     broker.is_leaving = found.is_stopping || found.is_cordoned || found.drain != DrainMode::Nothing;
+    broker.is_draining = found.drain == DrainMode::All;
     if found.is_controller {
         facts.controller = Some(found.id);
     }

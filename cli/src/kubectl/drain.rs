@@ -28,7 +28,7 @@ impl DrainArgs {
         let flags =
             flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.to_owned());
         let line = ["cluster".to_owned(), "drain".to_owned(), self.broker.to_string()];
-        let command = ClusterArgs::augment_args(Command::new("cluster"));
+        let command = super::target::adapt(ClusterArgs::augment_args(Command::new("cluster")));
         let matches = command.get_matches_from(line.into_iter().chain(flags));
         ClusterArgs::from_arg_matches(&matches).expect("they are read as they were written")
     }

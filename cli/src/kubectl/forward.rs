@@ -108,6 +108,14 @@ pub(super) fn open(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<Way>, Failu
     if closed.len() < ways.len() { Ok(ways) } else { Err(closed.swap_remove(0)) }
 }
 
+/// Whether `address` is one of those that [`open`] forwards to a broker of `cluster`.
+pub(super) fn is_forwarded(cluster: &Value, address: &str) -> bool {
+    let Ok(("127.0.0.1" | "localhost", port)) = client::cluster::split_address(address) else {
+        return false;
+    };
+    pods_of(cluster).iter().any(|(id, _)| FIRST_PORT + id == i64::from(port))
+}
+
 /// Where ways begin on this machine.
 pub(super) fn addresses(ways: &[Way]) -> Vec<String> {
     ways.iter().map(|way| way.address.clone()).collect()

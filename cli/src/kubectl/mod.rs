@@ -7,6 +7,7 @@
 //! declare.rs   what a person would write into the Cluster: another image, no broker at all
 //! restart.rs   asks the operator to restart brokers, one after the other; fence.rs to keep one stopped
 //! drain.rs     takes a broker's load away; remove.rs the broker itself, replace.rs its disk
+//! target.rs    keeps shared commands on the selected Cluster
 //! wait.rs      waits until it is done
 //! evidence.rs  what Kubernetes knows of a Cluster besides what its brokers tell; with it `doctor` judges
 //! report.rs    all of it in one file, with Events and logs
@@ -15,7 +16,7 @@
 //! `produce`, `consume`, `topic`, `group`, `tier`, `cluster` and `top` are those of `klamm`, behind a forward that
 //! lasts as long as they do.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::args::Wait;
 use crate::commands::{cluster, consume, doctor, group, produce, tier, top, topic};
@@ -33,6 +34,7 @@ mod replace;
 mod report;
 mod restart;
 mod status;
+mod target;
 mod wait;
 
 use program::Kubectl;
@@ -46,6 +48,7 @@ pub(crate) const NAME: &str = "kubectl-klamm";
     name = "kubectl klamm",
     bin_name = "kubectl klamm",
     version,
+    mut_subcommands = target::adapt,
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = true,
@@ -113,22 +116,32 @@ enum Command {
 }
 
 /// Runs what the command line names.
-pub(crate) fn run(args: Args) -> Result<(), Failure> {
+pub(crate) fn run() -> Result<(), Failure> {
+    let matches = Args::command().get_matches();
+    let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if matches!(&args.command, Command::Cluster(args) if args.is_local()) {
+        return Err(Failure::usage(
+            "cluster kill, stop and start act on a local `klamm up`, not on Kubernetes",
+        )
+        .hint("use `kubectl klamm restart`, `fence` or `unfence`"));
+    }
     logging::start(LogFormat::Text, "error")?;
     let kubectl = Kubectl::new(args.namespace, args.context, args.kubeconfig);
     let cluster = kubectl.cluster(args.cluster.as_deref())?;
+    let forwarded = |command: &dyn Fn() -> Result<(), Failure>| {
+        target::check_bootstrap(&matches, &cluster)?;
+        forward::during(&kubectl, &cluster, command)
+    };
     match args.command {
         Command::Status => status::show(&kubectl, &cluster),
-        Command::Top(args) => forward::during(&kubectl, &cluster, || top::run(&args)),
+        Command::Top(args) => forwarded(&|| top::run(&args)),
         Command::Doctor(args) => evidence::examine(&kubectl, &cluster, &args),
         Command::Report(args) => report::run(&kubectl, &cluster, &args),
         Command::Forward => forward::until_stopped(&kubectl, &cluster),
-        Command::Produce(args) => forward::during(&kubectl, &cluster, || produce::run(&args)),
-        Command::Consume(args) => forward::during(&kubectl, &cluster, || consume::run(&args)),
+        Command::Produce(args) => forwarded(&|| produce::run(&args)),
+        Command::Consume(args) => forwarded(&|| consume::run(&args)),
         Command::Restart(args) => restart::run(&kubectl, &cluster, &args),
-        Command::Drain(args) => {
-            forward::during(&kubectl, &cluster, || cluster::run(&args.in_full()))
-        }
+        Command::Drain(args) => forwarded(&|| cluster::run(&args.in_full())),
         Command::Replace(args) => replace::run(&kubectl, &cluster, &args),
         Command::Remove(args) => remove::run(&kubectl, &cluster, &args),
         Command::Fence(args) => fence::fence(&kubectl, &cluster, &args),
@@ -136,10 +149,10 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Upgrade(args) => declare::upgrade(&kubectl, &cluster, &args),
         Command::Hibernate => declare::hibernate(&kubectl, &cluster, true),
         Command::Resume => declare::hibernate(&kubectl, &cluster, false),
-        Command::Cluster(args) => forward::during(&kubectl, &cluster, || cluster::run(&args)),
-        Command::Topic(args) => forward::during(&kubectl, &cluster, || topic::run(&args)),
-        Command::Group(args) => forward::during(&kubectl, &cluster, || group::run(&args)),
-        Command::Tier(args) => forward::during(&kubectl, &cluster, || tier::run(&args)),
+        Command::Cluster(args) => forwarded(&|| cluster::run(&args)),
+        Command::Topic(args) => forwarded(&|| topic::run(&args)),
+        Command::Group(args) => forwarded(&|| group::run(&args)),
+        Command::Tier(args) => forwarded(&|| tier::run(&args)),
     }
 }
 
@@ -171,5 +184,19 @@ mod tests {
             panic!("they are what they are called");
         };
         assert_eq!(format!("{:?}", short.in_full()), format!("{long:?}"));
+    }
+
+    #[test]
+    fn no_subcommand_takes_its_brokers_from_the_environment() {
+        let mut commands = vec![Args::command()];
+        let mut checked = 0;
+        while let Some(command) = commands.pop() {
+            for arg in command.get_arguments().filter(|arg| arg.get_id() == "bootstrap") {
+                assert_eq!(arg.get_env(), None, "{}", command.get_name());
+                checked += 1;
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+        assert!(checked > 20);
     }
 }

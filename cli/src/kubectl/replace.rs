@@ -17,8 +17,6 @@ use crate::args::{Connect, Wait};
 use crate::failure::Failure;
 use crate::{output, session};
 
-/// How long a request may take, and how long it is tried again.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long nobody else is taken away, until the broker itself asks for it.
 const LEASE: Duration = Duration::from_secs(180);
 
@@ -51,7 +49,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
     }
     let ways = forward::open(kubectl, cluster)?;
     // The broker with this disk may be the very one that does not answer.
-    let connect = Connect { bootstrap: forward::addresses(&ways), timeout: TIMEOUT };
+    let connect = Connect { bootstrap: forward::addresses(&ways), timeout: None };
     let before = session::run(check(&connect, args))?;
     if before.is_some() {
         session::run(take_lease(&connect, id))?;

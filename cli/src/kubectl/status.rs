@@ -59,9 +59,14 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
 /// The reason and the message of `Ready`.
 fn ready(resource: &Value) -> (String, String) {
     let conditions = resource["status"]["conditions"].as_array();
-    let ready = conditions.into_iter().flatten().find(|it| it["type"] == "Ready");
+    let get = |type_: &str| conditions.into_iter().flatten().find(|it| it["type"] == type_);
+    let ready = get("Ready");
+    let lost =
+        get(crds::topic::RECORDS_LOST).filter(|_| ready.is_some_and(|it| it["status"] == "True"));
     match ready {
-        Some(it) => (text(&it["reason"]).to_owned(), text(&it["message"]).to_owned()),
+        Some(it) => {
+            (text(&it["reason"]).to_owned(), text(&lost.unwrap_or(it)["message"]).to_owned())
+        }
         None => ("unknown".to_owned(), "the operator has not looked at it yet".to_owned()),
     }
 }

@@ -51,7 +51,7 @@ struct Answer {
 
 /// Asks the `klamm up` of the data directory `dir`.
 pub(crate) async fn ask(dir: &Path, action: Action, broker: i32) -> Result<(), Failure> {
-    let path = dir.join(NAME);
+    let path = socket_path(dir).map_err(Failure::new)?;
     let nobody = |error: io::Error| {
         Failure::new(format!("no `klamm up` answers on {}: {error}", path.display()))
             .hint("start it, or name its folder with --data-dir; only its own user may ask")
@@ -63,6 +63,19 @@ pub(crate) async fn ask(dir: &Path, action: Action, broker: i32) -> Result<(), F
     answer.error.map_or(Ok(()), |error| Err(Failure::new(error)))
 }
 
+/// The path of the socket in `dir`, if it fits into a socket address.
+fn socket_path(dir: &Path) -> io::Result<PathBuf> {
+    let path = dir.join(NAME);
+    match std::os::unix::net::SocketAddr::from_pathname(&path) {
+        Ok(_) => Ok(path),
+        Err(_) => Err(io::Error::other(format!(
+            "{}: path too long for a Unix socket, which allows about 100 bytes; hint: use a \
+             shorter or relative --data-dir",
+            path.display()
+        ))),
+    }
+}
+
 /// The socket, which goes with this.
 struct Socket {
     listener: UnixListener,
@@ -72,7 +85,7 @@ struct Socket {
 impl Socket {
     /// Opens the socket of the data directory `dir`, whose lock is ours: one that is there is left over.
     fn open(dir: &Path) -> io::Result<Self> {
-        let path = dir.join(NAME);
+        let path = socket_path(dir)?;
         match std::os::unix::net::UnixStream::connect(&path) {
             Ok(_) => return Err(io::ErrorKind::AddrInUse.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -18,7 +18,7 @@ use operator::{Now, Reconciler};
 use world::World;
 
 use crate::failure::Failure;
-use crate::session;
+use crate::{environment, session};
 
 pub(crate) mod control;
 pub(crate) mod deletions;
@@ -77,9 +77,10 @@ pub(crate) fn data_dir_of(cluster: &str) -> PathBuf {
 pub(crate) fn run(args: &UpArgs) -> Result<(), Failure> {
     let command_line = CommandLine::read(args)
         .map_err(|(flag, error)| Failure::usage(format!("{flag}: {error}")))?;
+    environment::warn_of_kafka_variables(false);
     session::run(async {
         let world = session::world();
-        let mut files = Files::open(&*world.disk, &args.file)?;
+        let mut files = Files::open(&args.file)?;
         let laptop = Rc::new(Laptop::new(world.clone(), args, command_line, files.declared())?);
         let worked = {
             let control = control::Control::default();
@@ -109,10 +110,12 @@ async fn work(
     let mut pass = reconciler.reconcile_all(Now::of(&*world.clock)).await;
     let mut due = world.clock.tick() + pass.next;
     laptop.check_started()?;
+    let mut duplicates = files.duplicates();
     loop {
-        let is_changed = files.look(&*world.disk);
+        let is_changed = files.look();
         if is_changed {
-            laptop.declare(files.declared());
+            laptop.declare(files.declared(), files.problems());
+            duplicates = files.duplicates();
         }
         if laptop.take_deletions() || is_changed {
             pass = reconciler.reconcile_all(Now::of(&*world.clock)).await;
@@ -129,7 +132,8 @@ async fn work(
         }
         // Whoever reads where it listens may ask at once.
         control.open(laptop);
-        let problems = files.problems().into_iter().chain(unsaved).collect();
+        let problems =
+            files.problems().into_iter().chain(duplicates.clone()).chain(unsaved).collect();
         view.show(&laptop.shown(problems), &figures, world)?;
         world.clock.sleep(LOOK_EVERY).await;
     }

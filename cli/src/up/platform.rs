@@ -54,6 +54,8 @@ pub(super) struct Laptop {
 #[derive(Default)]
 struct State {
     resources: Resources,
+    /// Why files or documents cannot be read.
+    file_errors: Vec<String>,
     local: Option<Local>,
     /// Newest last, with the time in milliseconds.
     events: VecDeque<(i64, Event)>,
@@ -118,15 +120,17 @@ impl Laptop {
         let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster.name));
         let remembered = status_file::read(&*world.disk, &dir)?.unwrap_or_default();
         let mut resources = Resources::remembered(remembered.resources, remembered.deleted);
-        resources.declare(declared);
+        resources.declare(declared, &Now::of(&*world.clock).rfc3339());
         let state = State { resources, ..State::default() };
         let data_dir = args.data_dir.clone();
         Ok(Self { world, data_dir, command_line, state: RefCell::new(state) })
     }
 
     /// Takes over what files declare now.
-    pub(super) fn declare(&self, declared: BTreeMap<Key, Resource>) {
-        self.state.borrow_mut().resources.declare(declared);
+    pub(super) fn declare(&self, declared: BTreeMap<Key, Resource>, file_errors: Vec<String>) {
+        let mut state = self.state.borrow_mut();
+        state.resources.declare(declared, &Now::of(&*self.world.clock).rfc3339());
+        state.file_errors = file_errors;
     }
 
     /// Whether the broker came up at the first try. Settings that it refused can be corrected in the
@@ -136,7 +140,7 @@ impl Laptop {
         match state.local.as_ref().and_then(|local| local.failure.as_ref()) {
             Some(BrokerFailure::Down(why)) => {
                 let failure = Failure::new(why);
-                Err(if why.contains("cannot listen") {
+                Err(if why.contains("cannot listen") && why.contains("in use") {
                     failure.hint(
                         "another process uses the port: choose others with --listen and --http",
                     )
@@ -182,6 +186,7 @@ impl Laptop {
                 deleted: state.resources.deleted(),
                 unmanaged: state.resources.unmanaged().iter().map(ToString::to_string).collect(),
                 problems: state.resources.refused(),
+                file_errors: state.file_errors.clone(),
             }
         };
         let (disk, path) = (self.world.disk.clone(), dir.join(status_file::NAME));
@@ -250,10 +255,13 @@ impl Laptop {
                 id,
                 cluster_id.as_deref(),
                 wanted,
-                std::env::vars(),
+                crate::environment::variables(),
                 &self.command_line,
             );
             all.push(settings.map_err(|error| BrokerFailure::InvalidConfig(error.to_string()))?);
+        }
+        for warning in all.iter().take(1).flat_map(config::Settings::warnings) {
+            tracing::warn!("{warning}");
         }
         // Together: none is ready before a majority is there.
         let starting = all.iter().map(|settings| Here::start(&self.world, settings.clone()));

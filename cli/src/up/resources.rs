@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{FieldError, Key, Kind, Resource};
+use crds::conditions::{self, READY, STALLED};
+use crds::topic::TopicReason;
+use crds::{Condition, FieldError, Key, Kind, Resource};
 use serde_json::json;
 
 use super::status_file::{from_value, to_value};
@@ -26,6 +28,8 @@ pub(super) struct Resources {
     doomed: BTreeSet<Key>,
     /// Why a declared change does not count.
     refused: BTreeMap<Key, String>,
+    /// When the files were last read, RFC 3339.
+    declared_at: String,
     is_changed: bool,
 }
 
@@ -37,7 +41,8 @@ impl Resources {
     }
 
     /// Takes over what files declare now.
-    pub(super) fn declare(&mut self, declared: BTreeMap<Key, Resource>) {
+    pub(super) fn declare(&mut self, declared: BTreeMap<Key, Resource>, now: &str) {
+        now.clone_into(&mut self.declared_at);
         self.refused.clear();
         self.is_changed = true;
         let names: BTreeSet<Key> = declared.keys().cloned().collect();
@@ -131,9 +136,16 @@ impl Resources {
         self.managed.values().cloned().collect()
     }
 
-    /// All, managed or not.
+    /// All, managed or not. A rejected change shows in the conditions.
     pub(super) fn all(&self) -> Vec<Resource> {
-        self.managed.values().chain(self.unmanaged.values()).cloned().collect()
+        let shown = |(key, resource): (&Key, &Resource)| {
+            let mut resource = resource.clone();
+            if let Some(why) = self.refused.get(key) {
+                mark_rejected(&mut resource, why, &self.declared_at);
+            }
+            resource
+        };
+        self.managed.iter().chain(&self.unmanaged).map(shown).collect()
     }
 
     /// What was deleted, and may still be declared.
@@ -159,6 +171,27 @@ impl Resources {
     /// What changed was not kept, and counts as changed again.
     pub(super) fn set_changed(&mut self) {
         self.is_changed = true;
+    }
+}
+
+/// Reports that the resource is not as its file declares. On Kubernetes, `kubectl apply` would have failed instead.
+fn mark_rejected(resource: &mut Resource, why: &str, at: &str) {
+    let observed_generation = resource.meta().generation;
+    let all = match resource {
+        Resource::Cluster(it) => &mut it.status.get_or_insert_default().conditions,
+        Resource::Topic(it) => &mut it.status.get_or_insert_default().conditions,
+        Resource::ConsumerGroup(it) => &mut it.status.get_or_insert_default().conditions,
+    };
+    for (type_, holds) in [(READY, false), (STALLED, true)] {
+        let condition = Condition {
+            type_: type_.to_owned(),
+            status: holds.into(),
+            reason: TopicReason::InvalidSpec.as_str().to_owned(),
+            message: format!("{why}; hint: correct the file; the previous spec stays in effect"),
+            observed_generation,
+            last_transition_time: at.to_owned(),
+        };
+        conditions::set(all, condition);
     }
 }
 
@@ -217,6 +250,8 @@ fn copy_status(from: &Resource, to: &mut Resource) {
 mod tests {
     use super::*;
 
+    const NOW: &str = "2026-11-21T09:00:00Z";
+
     fn declared(partitions: &[(&str, i32)]) -> BTreeMap<Key, Resource> {
         let cluster = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
                        spec: {replicas: 1, storage: {size: 1Gi}}\n";
@@ -246,22 +281,22 @@ mod tests {
     #[test]
     fn a_changed_spec_is_a_new_generation_and_the_same_one_is_not() {
         let mut resources = Resources::default();
-        resources.declare(declared(&[("a", 3)]));
+        resources.declare(declared(&[("a", 3)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
-        resources.declare(declared(&[("a", 3)]));
+        resources.declare(declared(&[("a", 3)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
-        resources.declare(declared(&[("a", 6)]));
+        resources.declare(declared(&[("a", 6)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@2"]);
     }
 
     #[test]
     fn what_vanishes_from_the_files_is_left_alone_and_comes_back() {
         let mut resources = Resources::default();
-        resources.declare(declared(&[("a", 3)]));
-        resources.declare(BTreeMap::new());
+        resources.declare(declared(&[("a", 3)]), NOW);
+        resources.declare(BTreeMap::new(), NOW);
         assert_eq!(managed(&resources), ["demo@1"], "brokers go on");
         assert_eq!(resources.unmanaged().len(), 2);
-        resources.declare(declared(&[("a", 3)]));
+        resources.declare(declared(&[("a", 3)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
         assert!(resources.unmanaged().is_empty());
     }
@@ -269,8 +304,8 @@ mod tests {
     #[test]
     fn fewer_partitions_are_refused_and_the_earlier_spec_stays() {
         let mut resources = Resources::default();
-        resources.declare(declared(&[("a", 3)]));
-        resources.declare(declared(&[("a", 2)]));
+        resources.declare(declared(&[("a", 3)]), NOW);
+        resources.declare(declared(&[("a", 2)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
         assert_eq!(resources.refused().len(), 1, "{:?}", resources.refused());
     }
@@ -278,7 +313,7 @@ mod tests {
     #[test]
     fn a_cluster_is_deleted_once_its_topics_have_gone() {
         let mut resources = Resources::default();
-        resources.declare(declared(&[("a", 3), ("b", 3)]));
+        resources.declare(declared(&[("a", 3), ("b", 3)]), NOW);
         let cluster = Key { kind: Kind::Cluster, ..key("demo") };
         let now = "2026-11-21T09:00:00Z";
         let going = |resources: &Resources| -> Vec<String> {
@@ -297,14 +332,14 @@ mod tests {
     #[test]
     fn a_deleted_document_stays_deleted_until_it_changes() {
         let mut resources = Resources::default();
-        resources.declare(declared(&[("a", 3)]));
+        resources.declare(declared(&[("a", 3)]), NOW);
         assert!(resources.delete(&key("a"), "2026-11-21T09:00:00Z"));
         assert!(!resources.delete(&key("a"), "2026-11-21T09:00:00Z"), "it is being deleted");
         assert!(is_being_deleted(&resources.managed()[1]));
         resources.release(&key("a"));
-        resources.declare(declared(&[("a", 3)]));
+        resources.declare(declared(&[("a", 3)]), NOW);
         assert_eq!(managed(&resources), ["demo@1"]);
-        resources.declare(declared(&[("a", 4)]));
+        resources.declare(declared(&[("a", 4)]), NOW);
         assert_eq!(managed(&resources), ["demo@1", "a@1"]);
     }
 }

@@ -26,8 +26,10 @@ pub(crate) struct StatusFile {
     pub(crate) deleted: Vec<Resource>,
     /// Keys of those that no file declares.
     pub(crate) unmanaged: Vec<String>,
-    /// What is wrong with the files.
+    /// Why declared changes were rejected.
     pub(crate) problems: Vec<String>,
+    /// Why files or documents cannot be read.
+    pub(crate) file_errors: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -39,6 +41,8 @@ struct Stored {
     unmanaged: Vec<String>,
     #[serde(default)]
     problems: Vec<String>,
+    #[serde(default, rename = "fileErrors")]
+    file_errors: Vec<String>,
 }
 
 /// A resource as JSON.
@@ -71,6 +75,7 @@ impl StatusFile {
             deleted: self.deleted.iter().map(to_value).collect(),
             unmanaged: self.unmanaged.clone(),
             problems: self.problems.clone(),
+            file_errors: self.file_errors.clone(),
         };
         serde_json::to_vec_pretty(&stored).expect("it is made of strings, numbers and maps")
     }
@@ -96,6 +101,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Fa
         deleted: resources(stored.deleted),
         unmanaged: stored.unmanaged,
         problems: stored.problems,
+        file_errors: stored.file_errors,
     }))
 }
 
@@ -164,7 +170,11 @@ pub(crate) fn ready(resource: &Resource) -> (String, String, String) {
         ConditionStatus::False => "False",
         ConditionStatus::Unknown => "Unknown",
     };
-    // What is as it should be needs no sentence.
-    let message = if ready.status == ConditionStatus::True { "" } else { &ready.message };
+    let get = |type_| conditions::get(resource.conditions(), type_);
+    let is_settled = ready.status == ConditionStatus::True
+        && get(conditions::RECONCILING).is_none()
+        && get(conditions::STALLED).is_none();
+    let explained = if is_settled { get(crds::topic::RECORDS_LOST) } else { Some(ready) };
+    let message = explained.map_or("", |condition| &condition.message);
     (status.to_owned(), ready.reason.clone(), message.to_owned())
 }

@@ -48,7 +48,7 @@ impl Orders {
         self.is_over.store(true, Ordering::Relaxed);
         let sent = self.feeding.join().expect("it fed all");
         let said: Said = self.child.wait_with_output().expect("it is our child").into();
-        assert_eq!((said.code, said.err.contains("error")), (0, false), "{said:?}");
+        assert_eq!((said.code, said.err.contains("error:")), (0, false), "{said:?}");
         usize::try_from(sent).expect("it is not that many")
     }
 }

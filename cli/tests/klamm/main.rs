@@ -3,9 +3,14 @@
 mod broker;
 mod cluster;
 mod commands;
+mod input;
 mod metrics;
 mod operations;
+mod outages;
+mod plugin;
 mod process;
 mod processes;
+mod proxies;
 mod seeing;
+mod settings;
 mod up;

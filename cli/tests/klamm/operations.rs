@@ -1,11 +1,8 @@
 //! What operating a cluster takes beside its daily life: a lost quorum, the end of an upgrade, settings.
 
 use crate::cluster::{Orders, all_in_sync, create_orders, json, read_all};
-use crate::process::{Shell, Up, eventually};
+use crate::process::{ONE, Shell, Up, eventually};
 use crate::processes::Processes;
-
-const ONE: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
-                   spec: {replicas: 1, storage: {size: 1Gi}}\n";
 
 #[test]
 fn a_cluster_whose_majority_has_lost_its_disks_goes_on_from_the_one_that_is_left() {
@@ -76,7 +73,7 @@ fn runs_with(up: &Up, count: usize) -> bool {
 #[test]
 fn a_laptops_cluster_grows_and_shrinks_under_load() {
     let up = Up::with_brokers(3, ONE);
-    up.ok("topic create orders -p 3 -r 1");
+    up.ok("topic create orders single -p 3 -r 1");
     let orders = Orders::begin(&up);
     eventually("some orders are there", || read_all(&up) > 100);
     declare(&up, 3);
@@ -85,9 +82,14 @@ fn a_laptops_cluster_grows_and_shrinks_under_load() {
     eventually("all replicas are in sync", || all_in_sync(&up));
     declare(&up, 1);
     eventually("it says what is in the way", || {
-        let said = up.run("get cluster -o json").out;
+        let said = up.run("get cluster").out;
         said.contains("brokers 2, 3 are being drained") && said.contains("klamm topic set-replicas")
     });
+    let doctor = up.run("doctor --watch 0s -o json").out;
+    assert!(
+        doctor.contains("drain-blocked") && !doctor.contains("replication-factor-one"),
+        "{doctor}"
+    );
     // Thought better of it.
     declare(&up, 3);
     let drains = || json(&up, "cluster brokers -o json");

@@ -11,6 +11,10 @@ use std::time::{Duration, Instant};
 /// How long a test waits for something that should happen within a second; the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// A Cluster with one broker.
+pub(crate) const ONE: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
+                              spec: {replicas: 1, storage: {size: 1Gi}}\n";
+
 /// A folder, and the `klamm up` that runs in it.
 pub(crate) struct Up {
     pub(crate) dir: tempfile::TempDir,
@@ -40,11 +44,14 @@ impl From<Output> for Said {
     }
 }
 
-/// `klamm` in `dir`, without the environment's settings.
+/// `klamm` in `dir`, without the environment's settings. `KLAMM_BIN` selects another build.
 pub(crate) fn klamm(dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+    let mut command =
+        Command::new(std::env::var_os("KLAMM_BIN").unwrap_or(env!("CARGO_BIN_EXE_klamm").into()));
     command.current_dir(dir);
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("KLAMM_")) {
+    for (name, _) in std::env::vars()
+        .filter(|(name, _)| name.starts_with("KLAMM_") || name.starts_with("KAFKA_"))
+    {
         command.env_remove(name);
     }
     command
@@ -98,7 +105,7 @@ pub(crate) fn ended(child: Child) -> Said {
 }
 
 /// Writes a file.
-pub(crate) fn write(path: &Path, text: &str) {
+pub(crate) fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) {
     #[expect(clippy::disallowed_methods, reason = "a test prepares its folder")]
     std::fs::write(path, text).expect("the folder is writable");
 }
@@ -161,6 +168,11 @@ impl Up {
         }
     }
 
+    /// Sends it a signal.
+    pub(crate) fn signal(&self, name: &str) {
+        signal(self.child.as_ref().expect("it runs"), name);
+    }
+
     /// The file that it watches.
     pub(crate) fn file(&self) -> PathBuf {
         self.dir.path().join("orders.yaml")
@@ -168,7 +180,9 @@ impl Up {
 
     /// Stops it as Ctrl-C does, and starts it again.
     pub(crate) fn restart(mut self) -> Self {
-        self.stop();
+        if self.child.is_some() {
+            self.stop();
+        }
         let dir = std::mem::replace(&mut self.dir, tempfile::tempdir().expect("room for a folder"));
         let (listen, ports) = (self.listen.clone(), self.ports.take());
         Self::start(dir, &listen, ports)
@@ -237,6 +251,47 @@ impl Drop for Up {
             // It may have ended already.
             let _ = child.kill();
             let _ = child.wait();
+        }
+    }
+}
+
+/// A process that is killed when this is dropped. Both of its outputs go to one file.
+pub(crate) struct Background {
+    pub(crate) child: Child,
+    log: tempfile::NamedTempFile,
+}
+
+impl Background {
+    /// Starts `command` with `input` on a pipe as its standard input.
+    pub(crate) fn start(command: &mut Command, input: &str) -> Self {
+        let log = tempfile::NamedTempFile::new().expect("a temporary file");
+        let file = || log.as_file().try_clone().expect("a file descriptor");
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(file()).stderr(file()).spawn().expect("it starts");
+        // A command that does not read its input may have ended.
+        let _ = child.stdin.take().expect("it is piped").write_all(input.as_bytes());
+        Self { child, log }
+    }
+
+    fn output(&self) -> String {
+        std::fs::read_to_string(self.log.path()).expect("the output is text")
+    }
+
+    /// Waits until the output contains `text`, and returns all of it.
+    pub(crate) fn wait_for(&self, text: &str) -> String {
+        eventually(text, || self.output().contains(text));
+        self.output()
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        #[expect(clippy::print_stderr, reason = "shown when the test fails")]
+        if std::thread::panicking() {
+            eprintln!("{}", self.output());
         }
     }
 }

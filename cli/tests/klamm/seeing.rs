@@ -6,10 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::cluster::{broker, json};
-use crate::process::{Shell, Up, eventually};
-
-const ONE: &str = "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {name: demo}\n\
-                   spec: {replicas: 1, storage: {size: 1Gi}}\n";
+use crate::process::{ONE, Shell, Up, eventually};
 
 /// All that is in a report, one file behind the other.
 fn unpacked(path: &Path) -> String {
@@ -52,11 +49,13 @@ fn a_healthy_cluster_is_told_to_be_so_and_a_report_says_the_same() {
     let up = Up::with(ONE);
     up.ok("topic create orders -p 3");
     up.ok_with("produce orders", "hunter2\n");
-    assert_eq!(up.ok("doctor --watch 1s"), "nothing is wrong\n");
+    // The metrics are turned off.
+    let verdict = "incomplete: 1 check could not be run; the others passed\n";
+    assert_eq!(up.ok("doctor --watch 1s"), verdict);
     let said = up.run("report --watch 0s --to r.tar.gz --redact-names");
     assert_eq!((said.code, said.out.as_str()), (0, "r.tar.gz\n"), "{said:?}");
     assert!(said.err.contains("facts.json") && said.err.contains("README.txt"), "{said:?}");
-    assert_eq!(up.ok("doctor --report r.tar.gz"), "nothing is wrong\n");
+    assert_eq!(up.ok("doctor --report r.tar.gz"), verdict);
     let text = unpacked(&up.dir.path().join("r.tar.gz"));
     assert!(text.contains("topic-1-0") && text.contains("retention.ms="), "it has the metadata");
     assert!(!text.contains("orders") && !text.contains("hunter2"), "neither names nor records");

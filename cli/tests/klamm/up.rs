@@ -163,7 +163,7 @@ fn what_cannot_start_says_why() {
         String::from_utf8(output.stderr).unwrap()
     };
     let taken = start(&["--listen", &up.bootstrap, "--http", "off", "--data-dir", "elsewhere"]);
-    assert!(taken.contains("cannot listen on") && taken.contains("hint:"), "{taken}");
+    assert!(taken.matches("cannot listen on").count() == 1 && taken.contains("hint:"), "{taken}");
     let locked = start(&["--listen", "127.0.0.1:0", "--http", "off", "-f", "orders.yaml"]);
     assert!(locked.contains("in use") && locked.contains("hint:"), "{locked}");
     write(
@@ -177,4 +177,40 @@ fn what_cannot_start_says_why() {
     let output = klamm(up.dir.path()).args(["broker", "--set", "log.dir.s=x"]).output().unwrap();
     let unknown = String::from_utf8(output.stderr).unwrap();
     assert!(unknown.contains("hint: did you mean log.dirs?"), "{unknown}");
+}
+
+#[test]
+fn a_rejected_edit_shows_in_the_status_and_in_doctor_until_it_is_corrected() {
+    let up = Up::with(&yaml(&[("orders", 3)], ""));
+    up.wait_for("Topic default/orders Created");
+    write(&up.file(), &yaml(&[("orders", 2)], ""));
+    up.wait_for("warning: ");
+    let up = up.restart();
+    let shown = up.ok("get topics");
+    assert!(shown.contains("False   InvalidSpec   spec.partitions"), "{shown}");
+    let doctor = up.run("doctor --watch 0s");
+    assert!(
+        doctor.code == 1 && doctor.out.contains("Topic default/orders: InvalidSpec"),
+        "{doctor:?}"
+    );
+
+    write(&up.file(), &yaml(&[("orders", 3)], "").replace("partitions", "partition"));
+    up.wait_for("warning: orders.yaml:");
+    assert!(up.run("get").err.starts_with("warning: orders.yaml:"));
+    assert!(up.run("doctor --watch 0s -o json").out.contains("invalid-file"));
+
+    write(&up.file(), &yaml(&[("orders", 3)], ""));
+    eventually("it is healthy", || up.run("doctor --watch 0s").code == 0);
+    assert!(up.ok("get topics").contains("True"));
+}
+
+#[test]
+fn a_declared_topic_that_a_client_deleted_is_reported_as_lost() {
+    let up = Up::with(&yaml(&[("orders", 1)], ""));
+    up.wait_for("Topic default/orders Created");
+    up.ok("topic delete orders");
+    up.wait_for("! Topic default/orders DeletedExternally");
+    let up = up.restart();
+    assert!(up.ok("get topics").contains("recreated empty"));
+    assert!(up.run("doctor --watch 0s -o json").out.contains("records-lost"));
 }

@@ -33,6 +33,7 @@ pub(crate) struct ClusterArgs {
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
     /// Show how the cluster is
+    #[command(alias = "info")]
     Status(show::StatusArgs),
     /// List brokers with what they carry
     Brokers(show::BrokersArgs),
@@ -76,6 +77,16 @@ struct LocalArgs {
     /// Where `klamm up` keeps its data [default: the one folder in .klamm that is in use]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+}
+
+impl ClusterArgs {
+    /// Whether the subcommand acts on the `klamm up` of this machine instead of the bootstrap servers.
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(
+            self.command,
+            ClusterCommand::Kill(_) | ClusterCommand::Stop(_) | ClusterCommand::Start(_)
+        )
+    }
 }
 
 /// Runs the subcommand.

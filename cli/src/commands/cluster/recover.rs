@@ -1,6 +1,5 @@
 //! `klamm cluster recover`: on the machine of a stopped broker.
 
-use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
 use broker::{Found, Recovery};
@@ -117,18 +116,10 @@ fn listed(ids: &[i32]) -> String {
 
 /// Asks a person, if there is one.
 fn is_accepted(found: &Found) -> Result<bool, Failure> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(false);
-    }
-    let mut stderr = io::stderr().lock();
-    write!(
-        stderr,
-        "\nWhat the other voters have decided behind offset {} is lost, and what was in sync on lost disks \
-         only.\nGo on from this broker alone? Type the cluster's id to confirm: ",
+    let answer = output::prompt(format_args!(
+        "\nMetadata changes after offset {} will be lost, and so will records that were only on the \
+         lost disks.\nType the cluster id to recover from this broker alone: ",
         found.version
-    )?;
-    stderr.flush()?;
-    let mut line = String::new();
-    io::stdin().lock().read_line(&mut line)?;
-    Ok(line.trim() == found.cluster_id)
+    ))?;
+    Ok(answer.is_some_and(|answer| answer == found.cluster_id))
 }

@@ -75,6 +75,7 @@ impl From<LeaseFacts> for Lease {
 impl std::fmt::Display for Lease {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { broker, holder, remaining_ms } = self;
+        let holder = output::printable(holder);
         write!(f, "{holder} has it for broker {broker}, for {} s", remaining_ms.div_ceil(1000))
     }
 }

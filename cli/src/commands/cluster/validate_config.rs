@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::args::Connect;
 use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser, Table};
-use crate::session;
+use crate::{session, user_file};
 
 /// Say whether settings could be set, as the cluster sees it, and set nothing.
 #[derive(Debug, clap::Args)]
@@ -55,6 +55,13 @@ impl From<ConfigProblem> for Row {
 
 pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
     let settings = settings(args)?;
+    let find = match args.of {
+        Of::Topic => config::rows::topic::find,
+        Of::Broker => config::rows::broker::find,
+    };
+    config::ignored::warnings(settings.iter().filter_map(|(key, _)| find(key).ok()))
+        .iter()
+        .for_each(output::warning);
     let problems: Vec<Row> = session::run(async {
         let is_topic = args.of == Of::Topic;
         let found = session::admin(&args.connect).validate_config(is_topic, &settings).await?;
@@ -82,8 +89,7 @@ fn settings(args: &ValidateConfigArgs) -> Result<Vec<(String, String)>, Failure>
     if let Some(path) = &args.file {
         let named =
             |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", path.display()));
-        let bytes = session::world().disk.read(path).map_err(|error| named(&error))?;
-        let text = String::from_utf8(bytes).map_err(|error| named(&error))?;
+        let text = user_file::properties(path).map_err(Failure::new)?;
         settings = config::properties::parse(&text).map_err(|error| named(&error))?;
     }
     settings.extend(args.config.iter().cloned());

@@ -46,7 +46,7 @@ pub(crate) struct ConsumeArgs {
     #[arg(short, long, value_name = "PARTITIONS", value_delimiter = ',', conflicts_with = "group")]
     partition: Vec<i32>,
     /// Stop after this many records
-    #[arg(short, long, value_name = "RECORDS")]
+    #[arg(short, long, short_alias = 'n', alias = "num", value_name = "RECORDS")]
     count: Option<u64>,
     /// Stop at the end of what is there
     #[arg(short, long)]

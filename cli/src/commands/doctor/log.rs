@@ -7,7 +7,9 @@ use storage::dump::{self, Line};
 use wire::record::TimestampType;
 
 use crate::failure::Failure;
-use crate::{output, session};
+use crate::{output, session, shell};
+
+const DIRECTORY_HINT: &str = "specify a partition directory, such as .klamm/demo/orders-0";
 
 /// Print the batches, checksums and producers of a partition's folder; Kafka's folders as well.
 #[derive(Debug, clap::Args)]
@@ -23,24 +25,29 @@ pub(super) struct LogArgs {
 pub(super) fn run(args: &LogArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut out = BufWriter::new(io::stdout().lock());
-    let mut wrong = 0usize;
+    let (mut wrong, mut has_log) = (0usize, false);
     let mut written = Ok(());
     dump::dump(&*world.disk, &args.dir, &mut |line| {
+        has_log = true;
         let is_wrong = is_problem(&line);
         wrong += usize::from(is_wrong);
         if written.is_ok() && (is_wrong || !args.problems) {
             written = writeln!(out, "{}", show(&line));
         }
     })
-    .map_err(|error| {
-        Failure::new(format!("cannot read {error}"))
-            .hint("name a partition's folder, such as .klamm/demo/orders-0")
-    })?;
+    .map_err(|error| Failure::new(format!("cannot read {error}")).hint(DIRECTORY_HINT))?;
     written?;
     out.flush()?;
     drop(out);
     if wrong > 0 {
-        return Err(Failure::new(format!("{wrong} problems in {}", args.dir.display())));
+        let (problems, dir) = (output::counted(wrong, "problem"), args.dir.display().to_string());
+        return Err(Failure::new(format!("{problems} in {dir}")).hint(format!(
+            "stop the broker and run `klamm repair log {}`, which shows what a repair would discard",
+            shell::operand(&dir)
+        )));
+    }
+    if !has_log {
+        return Err(Failure::new(format!("no log in {}", args.dir.display())).hint(DIRECTORY_HINT));
     }
     if args.problems {
         output::line("no problems")?;

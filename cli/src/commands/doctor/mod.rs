@@ -90,9 +90,14 @@ pub(crate) fn in_words(facts: &Facts) -> String {
 
 fn told(facts: &Facts, found: &[Finding]) -> String {
     if found.is_empty() {
-        let is_known = !facts.brokers.is_empty();
-        let told = if is_known { "nothing is wrong\n" } else { "no broker could be asked\n" };
-        return told.to_owned();
+        return match facts.unknown.len() {
+            _ if facts.brokers.is_empty() => "no broker could be reached\n".to_owned(),
+            0 => "no problems found\n".to_owned(),
+            count => format!(
+                "incomplete: {} could not be run; the others passed\n",
+                counted(count, "check")
+            ),
+        };
     }
     let line =
         |it: &Finding| format!("{:<8}  {}\n          {}\n", it.urgency, it.problem, it.remedy);
@@ -106,6 +111,14 @@ mod tests {
     #[test]
     fn a_cluster_of_which_nothing_is_known_is_not_called_healthy() {
         assert!(tell(&Facts::default(), Format::Text).is_err());
-        assert_eq!(in_words(&Facts::default()), "no broker could be asked\n");
+        assert_eq!(in_words(&Facts::default()), "no broker could be reached\n");
+    }
+
+    #[test]
+    fn only_a_complete_check_reports_no_problems() {
+        let mut facts = Facts { brokers: [(1, Default::default())].into(), ..Facts::default() };
+        assert_eq!(in_words(&facts), "no problems found\n");
+        facts.lack("consumer groups", &"timed out");
+        assert!(in_words(&facts).starts_with("incomplete: 1 check "));
     }
 }

@@ -131,7 +131,7 @@ fn describe(name: &str, found: GroupDescription, offsets: Vec<LagRow>) -> Descri
 fn print(described: &Described) -> Result<(), Failure> {
     output::line(format_args!(
         "group {}: {}, {} members, coordinator {}",
-        described.name,
+        output::printable(&described.name),
         described.state,
         described.members.len(),
         described.coordinator

@@ -86,7 +86,7 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect);
         for group in &args.groups {
             admin.delete_group(group).await?;
-            output::line(format_args!("deleted {group}"))?;
+            output::line(format_args!("deleted {}", output::printable(group)))?;
         }
         Ok(())
     })

@@ -1,19 +1,17 @@
 //! Reads records from files or standard input, a chunk at a time on a thread that may block.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use serde::Deserialize;
 use world::World;
 use world::tasks::{Pool, blocking};
 
+use super::json::JsonLines;
+use super::source::{Mark, Source};
 use crate::failure::Failure;
+use crate::user_file;
 
-/// Bytes that are read at once.
-const CHUNK_BYTES: usize = 64 * 1024;
 /// The longest record that is read: above the default of `max.message.bytes` by far.
 const RECORD_BYTES_MAX: usize = 256 << 20;
 
@@ -30,7 +28,7 @@ pub(super) enum Layout {
         null: bool,
     },
     /// A JSON object per line.
-    Json,
+    Json(JsonLines),
 }
 
 /// A record of the input.
@@ -41,8 +39,6 @@ pub(super) struct Record {
     pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
     pub(super) timestamp: Option<i64>,
 }
-
-type Source = Box<dyn Read + Send>;
 
 /// Where records come from.
 pub(super) struct Input {
@@ -55,31 +51,43 @@ pub(super) struct Input {
     searched: usize,
     taken: u64,
     bytes: Option<u64>,
+    /// The source and line number of the last record, for errors.
+    position: (String, u64),
 }
 
 impl Input {
     /// Opens `files`; standard input if there are none.
-    pub(super) fn open(world: World, files: &[PathBuf], layout: Layout) -> Result<Self, Failure> {
-        let mut sources: VecDeque<Source> = VecDeque::new();
-        let mut bytes = Some(0);
-        for path in files {
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "it may be a pipe: no place for world::Disk"
-            )]
-            let opened = File::open(path);
-            let file = opened.map_err(|error| {
-                Failure::new(format!("cannot read {}: {error}", path.display()))
-            })?;
-            let length = file.metadata().ok().filter(std::fs::Metadata::is_file).map(|it| it.len());
-            bytes = bytes.zip(length).map(|(sum, length)| sum + length);
-            sources.push_back(Box::new(file));
-        }
-        if files.is_empty() {
-            sources.push_back(Box::new(io::stdin()));
-            bytes = None;
-        }
-        Ok(Self { world, layout, sources, read: Vec::new(), from: 0, searched: 0, taken: 0, bytes })
+    pub(super) fn open(
+        world: World,
+        files: &[PathBuf],
+        layout: Layout,
+        is_raw: bool,
+    ) -> Result<Self, Failure> {
+        let stdin = [PathBuf::from(user_file::STDIN)];
+        let files = if files.is_empty() { &stdin } else { files };
+        let mark = match &layout {
+            _ if is_raw => Mark::Keep,
+            Layout::Lines { delimiter, .. }
+                if !matches!(&delimiter[..], b"\n" | b"\r" | b"\r\n") =>
+            {
+                Mark::Warn
+            }
+            Layout::Lines { .. } | Layout::Json(_) => Mark::Decode,
+        };
+        let sources = files.iter().map(|path| Source::open(path, mark).map_err(Failure::new));
+        let sources = sources.collect::<Result<_, _>>()?;
+        let bytes = files.iter().map(|path| user_file::length(path)).sum();
+        Ok(Self {
+            world,
+            layout,
+            sources,
+            read: Vec::new(),
+            from: 0,
+            searched: 0,
+            taken: 0,
+            bytes,
+            position: Default::default(),
+        })
     }
 
     /// Bytes of all files, if that is known.
@@ -96,7 +104,10 @@ impl Input {
     pub(super) async fn next(&mut self) -> Result<Option<Record>, Failure> {
         loop {
             if let Some(line) = self.cut() {
-                let record = parse(&self.layout, &line)?;
+                let (name, number) = &mut self.position;
+                *number += 1;
+                let record = parse(&mut self.layout, &line)
+                    .map_err(|error| Failure::new(format!("{name}, line {number}: {error}")))?;
                 if let Some(record) = record {
                     return Ok(Some(record));
                 }
@@ -111,7 +122,7 @@ impl Input {
     fn delimiter(&self) -> &[u8] {
         match &self.layout {
             Layout::Lines { delimiter, .. } => delimiter,
-            Layout::Json => b"\n",
+            Layout::Json(_) => b"\n",
         }
     }
 
@@ -139,34 +150,20 @@ impl Input {
                 .hint("choose the delimiter between records with -D"));
         }
         let Some(mut source) = self.sources.pop_front() else { return Ok(()) };
-        let (source, chunk) = blocking(&*self.world.tasks, Pool::Files, move || {
-            let mut chunk = vec![0; CHUNK_BYTES];
-            let read = loop {
-                match source.read(&mut chunk) {
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    other => break other,
-                }
-            };
-            (
-                source,
-                read.map(|read| {
-                    chunk.truncate(read);
-                    chunk
-                }),
-            )
-        })
-        .await;
+        if source.is_at_start() {
+            self.position = (source.name.clone(), 0);
+        }
+        let (chunk, source) =
+            blocking(&*self.world.tasks, Pool::Files, move || (source.next_chunk(), source)).await;
         let chunk =
-            chunk.map_err(|error| Failure::new(format!("cannot read the input: {error}")))?;
-        if chunk.is_empty() {
-            // The last record of a file needs no delimiter behind it.
-            if self.read.len() > self.from {
-                let delimiter = self.delimiter().to_vec();
-                self.read.extend_from_slice(&delimiter);
-            }
-        } else {
+            chunk.map_err(|error| Failure::new(format!("cannot read {}: {error}", source.name)))?;
+        if let Some(chunk) = chunk {
             self.read.extend_from_slice(&chunk);
             self.sources.push_front(source);
+        } else if self.read.len() > self.from {
+            // The last record of a file needs no delimiter after it.
+            let delimiter = self.delimiter().to_vec();
+            self.read.extend_from_slice(&delimiter);
         }
         Ok(())
     }
@@ -180,9 +177,9 @@ fn find(within: &[u8], what: &[u8]) -> Option<usize> {
 }
 
 /// A record, or `None` for a line that holds none.
-fn parse(layout: &Layout, line: &[u8]) -> Result<Option<Record>, Failure> {
+fn parse(layout: &mut Layout, line: &[u8]) -> Result<Option<Record>, String> {
     match layout {
-        Layout::Json => parse_json(line),
+        Layout::Json(json) => json.parse(line),
         Layout::Lines { key_delimiter, null, delimiter } => {
             // Files from Windows end lines with two bytes.
             let line = match line.strip_suffix(b"\r") {
@@ -205,79 +202,6 @@ fn parse(layout: &Layout, line: &[u8]) -> Result<Option<Record>, Failure> {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct JsonRecord {
-    key: Option<String>,
-    key_base64: Option<String>,
-    value: Option<String>,
-    value_base64: Option<String>,
-    timestamp: Option<i64>,
-    #[serde(default)]
-    headers: Vec<JsonHeader>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct JsonHeader {
-    name: String,
-    value: Option<String>,
-    value_base64: Option<String>,
-}
-
-fn parse_json(line: &[u8]) -> Result<Option<Record>, Failure> {
-    if line.iter().all(u8::is_ascii_whitespace) {
-        return Ok(None);
-    }
-    let wrong = |error: &dyn std::fmt::Display| {
-        let shown: String = String::from_utf8_lossy(line).chars().take(80).collect();
-        Failure::new(format!("not a record: {error}: {shown}"))
-            .hint(r#"with --json a line looks like {"key":"k","value":"v"}"#)
-    };
-    let record: JsonRecord = serde_json::from_slice(line).map_err(|error| wrong(&error))?;
-    let bytes = |text: Option<String>, encoded: Option<String>| match (text, encoded) {
-        (Some(text), _) => Ok(Some(Bytes::from(text))),
-        (None, Some(encoded)) => match from_base64(&encoded) {
-            Some(bytes) => Ok(Some(Bytes::from(bytes))),
-            None => Err(wrong(&"not base64")),
-        },
-        (None, None) => Ok(None),
-    };
-    let headers = record
-        .headers
-        .into_iter()
-        .map(|header| Ok((Bytes::from(header.name), bytes(header.value, header.value_base64)?)));
-    Ok(Some(Record {
-        headers: headers.collect::<Result<_, Failure>>()?,
-        key: bytes(record.key, record.key_base64)?,
-        value: bytes(record.value, record.value_base64)?,
-        timestamp: record.timestamp,
-    }))
-}
-
-/// Base64 with or without padding (RFC 4648).
-fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
-    let (mut bits, mut count) = (0u32, 0);
-    for digit in text.trim_end_matches('=').bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(value);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    Some(bytes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -288,7 +212,7 @@ mod tests {
     }
 
     fn parsed(layout: &Layout, line: &str) -> (Option<Bytes>, Option<Bytes>) {
-        let record = parse(layout, line.as_bytes()).unwrap().unwrap();
+        let record = parse(&mut layout.clone(), line.as_bytes()).unwrap().unwrap();
         (record.key, record.value)
     }
 
@@ -302,24 +226,6 @@ mod tests {
     }
 
     #[test]
-    fn json_lines_bring_back_what_consume_wrote() {
-        let line = r#"{"topic":"t","partition":0,"offset":1,"timestamp":7,"key":null,"value":null,
-            "valueBase64":"//4=","headers":[{"name":"a","value":"b"},{"name":"n","value":null}]}"#;
-        let record = parse(&Layout::Json, line.as_bytes()).unwrap().unwrap();
-        assert_eq!(
-            record,
-            Record {
-                key: None,
-                value: Some(Bytes::from_static(&[0xff, 0xfe])),
-                headers: vec![("a".into(), Some("b".into())), ("n".into(), None)],
-                timestamp: Some(7),
-            }
-        );
-        assert_eq!(parse(&Layout::Json, b"  ").unwrap(), None);
-        assert!(parse(&Layout::Json, b"{").is_err());
-    }
-
-    #[test]
     fn a_record_is_cut_however_the_chunks_fall() {
         let mut input = Input {
             world: crate::session::world(),
@@ -330,6 +236,7 @@ mod tests {
             searched: 0,
             taken: 0,
             bytes: None,
+            position: Default::default(),
         };
         let mut found = Vec::new();
         for byte in b"a--bc-d----e--" {

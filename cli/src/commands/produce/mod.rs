@@ -18,6 +18,8 @@ use crate::output::{self, Format, FormatParser};
 use crate::session;
 
 mod input;
+mod json;
+mod source;
 
 use input::{Input, Layout};
 
@@ -59,6 +61,10 @@ pub(crate) struct ProduceArgs {
     /// Each line is a JSON object as `klamm consume -o json` writes it
     #[arg(long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null"])]
     json: bool,
+
+    /// Keep a leading byte-order mark, and do not convert UTF-16 input to UTF-8
+    #[arg(long, conflicts_with = "json")]
+    raw: bool,
     /// How batches are packed
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Compression,
@@ -142,14 +148,19 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     session::run(async {
         let cluster = session::cluster(&args.connect);
         let world = cluster.world().clone();
+        let defaults = ProducerOptions::default();
         let options = ProducerOptions {
             acks: args.acks.into(),
             codec: args.compression.into(),
             idempotent: !args.no_idempotence && args.acks == AcksArg::All,
-            ..Default::default()
+            delivery_timeout: args.connect.timeout.unwrap_or(defaults.delivery_timeout),
+            ..defaults
         };
         // Now rather than after the first line was typed.
         cluster.any().await?;
+        let known =
+            cluster.retry(async || cluster.topics([args.topic.as_str()].into()).await).await?;
+        let is_new = known.is_empty();
         let producer = Producer::new(cluster, options);
         let (deliveries, told) = mpsc::channel(UNDER_WAY_MAX);
         let (result, outcome) = tokio::sync::oneshot::channel();
@@ -161,7 +172,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         let sent = tokio::select! {
             biased;
             stopped = session::stop_asked() => stopped,
-            sent = send_all(args, &world, &producer, &deliveries) => sent,
+            // A delivery failed, and the watcher reports why.
+            () = deliveries.closed() => Ok(()),
+            sent = send_all(args, &world, &producer, &deliveries, is_new) => sent,
         };
         tokio::select! {
             biased;
@@ -174,6 +187,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         }
         drop(deliveries);
         let delivered = outcome.await.map_err(|_| Failure::new("the deliveries were lost"))?;
+        if let (Err(_), Ok(count @ 1..)) = (&sent, &delivered) {
+            output::note(format_args!("records sent before the error: {count}"));
+        }
         let count = sent.and(delivered)?;
         if io::stderr().is_terminal() {
             output::note(format_args!("{count} records"));
@@ -187,9 +203,10 @@ async fn send_all(
     world: &world::World,
     producer: &Producer,
     deliveries: &mpsc::Sender<client::producer::Delivery>,
+    mut is_new_topic: bool,
 ) -> Result<(), Failure> {
     let layout = if args.json {
-        Layout::Json
+        Layout::Json(json::JsonLines::default())
     } else {
         Layout::Lines {
             delimiter: args.delimiter.0.clone(),
@@ -197,7 +214,7 @@ async fn send_all(
             null: args.null,
         }
     };
-    let mut input = Input::open(world.clone(), &args.file, layout)?;
+    let mut input = Input::open(world.clone(), &args.file, layout, args.raw)?;
     let progress = progress(input.bytes());
     while let Some(line) = input.next().await? {
         let mut headers = line.headers;
@@ -212,6 +229,9 @@ async fn send_all(
             timestamp: args.timestamp.or(line.timestamp),
         };
         let delivery = producer.send(record).await?;
+        if std::mem::take(&mut is_new_topic) {
+            output::warning(format_args!("topic {} did not exist and was created", args.topic));
+        }
         if deliveries.send(delivery).await.is_err() {
             // A delivery failed, and the watcher says why.
             return Ok(());

@@ -13,7 +13,7 @@ use world::Disk;
 use super::redaction::Redaction;
 use crate::facts::Facts;
 use crate::failure::Failure;
-use crate::output;
+use crate::{output, user_file};
 
 /// What `klamm doctor --report` reads.
 const FACTS: &str = "facts.json";
@@ -22,7 +22,7 @@ const README: &str = "README.txt";
 /// How gzip files begin.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// The largest facts that are read: a file may pretend to be small.
-const FACTS_BYTES_MAX: u64 = 1 << 30;
+const FACTS_BYTES_MAX: u64 = 512 << 20;
 
 /// A report that is being written. All that goes in passes the redaction.
 pub(crate) struct Bundle {
@@ -134,17 +134,19 @@ impl Bundle {
 }
 
 /// What is known of a cluster by a report, or by the file `facts.json` that was taken out of one.
-pub(crate) fn facts_of(disk: &dyn Disk, path: &Path) -> Result<Facts, Failure> {
+pub(crate) fn facts_of(path: &Path) -> Result<Facts, Failure> {
     let failure = |why: &dyn std::fmt::Display| {
         Failure::new(format!("cannot read {}: {why}", path.display()))
             .hint("it is to be a file that `klamm report` has written")
     };
-    let bytes = disk.read(path).map_err(|error| failure(&error))?;
+    let bytes = user_file::bytes(path, FACTS_BYTES_MAX).map_err(Failure::new)?;
     let bytes = match bytes.starts_with(&GZIP) {
         true => unpacked(&bytes).map_err(|error| failure(&error))?,
         false => bytes,
     };
-    serde_json::from_slice(&bytes).map_err(|error| failure(&error))
+    let text =
+        user_file::decode(path, &bytes).map_err(|_| failure(&"it is not a support bundle"))?;
+    serde_json::from_str(&text).map_err(|error| failure(&error))
 }
 
 fn unpacked(archive: &[u8]) -> io::Result<Vec<u8>> {
@@ -184,7 +186,7 @@ mod tests {
         let written = bundle.write(&*world.disk, &path).unwrap();
         let names: Vec<&str> = written.contents.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["logs/demo-0.log", "facts.json", "README.txt"]);
-        assert_eq!(facts_of(&*world.disk, &path).unwrap(), facts);
+        assert_eq!(facts_of(&path).unwrap(), facts);
         let bytes = world.disk.read(&path).unwrap();
         let mut text = String::new();
         GzDecoder::new(&bytes[..]).read_to_string(&mut text).unwrap();
@@ -199,7 +201,7 @@ mod tests {
         let world = session::world();
         for bytes in [&b"hello"[..], &GZIP] {
             world.disk.write_atomic(&path, bytes).unwrap();
-            let failure = facts_of(&*world.disk, &path).unwrap_err().to_string();
+            let failure = facts_of(&path).unwrap_err().to_string();
             assert!(failure.contains("hint: it is to be a file that `klamm report`"), "{failure}");
         }
     }

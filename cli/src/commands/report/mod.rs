@@ -5,7 +5,7 @@
 //! kubectl/report.rs: resources, Events, logs ─▶ redaction.rs ─▲
 //! ```
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::commands::doctor;
 use crate::facts::{Facts, LookArgs};
@@ -16,8 +16,8 @@ mod bundle;
 mod redaction;
 mod words;
 
-pub(crate) use bundle::Bundle;
 use bundle::Written;
+pub(crate) use bundle::{Bundle, facts_of};
 use redaction::{Redaction, numbered};
 
 /// Gather all that is needed to help from afar in one file.
@@ -49,11 +49,6 @@ pub(crate) fn run(args: &ReportArgs) -> Result<(), Failure> {
     args.end(bundle, &facts)
 }
 
-/// What a report or its `facts.json` tells.
-pub(crate) fn facts_of(path: &Path) -> Result<Facts, Failure> {
-    bundle::facts_of(&*session::world().disk, path)
-}
-
 impl ReportArgs {
     /// An empty report about what these facts are of.
     pub(crate) fn begin(&self, facts: &Facts) -> Bundle {
@@ -65,6 +60,8 @@ impl ReportArgs {
         let mut topics: Vec<&str> = topics.chain(of("Topic")).collect();
         let mut groups: Vec<&str> =
             facts.groups.keys().map(String::as_str).chain(of("ConsumerGroup")).collect();
+        // A stray directory is named after a topic that may no longer exist.
+        topics.extend(facts.brokers.values().flat_map(|it| &it.stray_logs).map(String::as_str));
         for names in [&mut topics, &mut groups] {
             names.sort_unstable();
             names.dedup();

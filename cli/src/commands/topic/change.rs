@@ -6,6 +6,7 @@ use client::admin::{ConfigResource, NewTopic, OffsetAt};
 use client::{Isolation, TopicPartition};
 
 use super::checked;
+use super::internal::Confirmation;
 use crate::args::Connect;
 use crate::commands::consume::start;
 use crate::failure::Failure;
@@ -33,7 +34,7 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
@@ -77,11 +78,13 @@ pub(super) struct AlterArgs {
     /// Go back to the default of this setting; may be repeated
     #[arg(short, long, value_name = "KEY")]
     unset: Vec<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Only say whether it could be done
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
@@ -95,6 +98,9 @@ pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
     }
     if changes.is_empty() {
         return Err(Failure::usage("nothing to change").hint("--config KEY=VALUE, or --unset KEY"));
+    }
+    if !args.dry_run && changes.contains_key("cleanup.policy") {
+        args.confirmation.check(&args.topic, "changing its cleanup policy")?;
     }
     session::run(async {
         let resource = ConfigResource::Topic(args.topic.clone());
@@ -116,7 +122,7 @@ pub(super) struct AddPartitionsArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
@@ -140,10 +146,13 @@ pub(super) struct TrimArgs {
     #[arg(short, long, value_name = "PARTITIONS", value_delimiter = ',')]
     partition: Vec<i32>,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    confirmation: Confirmation,
+    #[command(flatten)]
+    connect: Connect,
 }
 
 pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
+    args.confirmation.check(&args.topic, "trimming it")?;
     session::run(async {
         let admin = session::admin(&args.connect);
         let of = start::partitions(&admin, &args.topic, &args.partition).await?;
@@ -174,11 +183,14 @@ pub(super) struct DeleteArgs {
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    confirmation: Confirmation,
+    #[command(flatten)]
+    connect: Connect,
 }
 
 pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     let names: BTreeSet<&String> = args.topics.iter().collect();
+    names.iter().try_for_each(|name| args.confirmation.check(name, "deleting it"))?;
     session::run(async {
         let admin = session::admin(&args.connect);
         for name in names {

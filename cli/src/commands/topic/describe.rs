@@ -23,7 +23,7 @@ pub(super) struct DescribeArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 #[derive(Serialize)]

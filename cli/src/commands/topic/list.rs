@@ -20,7 +20,7 @@ pub(super) struct ListArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 /// One topic in a list.

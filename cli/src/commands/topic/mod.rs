@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 
-#[cfg(test)]
-use crate::args::Connect;
+use super::{consume, produce};
 use crate::failure::Failure;
+use crate::output;
 
 mod change;
 mod describe;
+mod internal;
 mod list;
 mod replicas;
 
@@ -46,24 +47,12 @@ enum TopicCommand {
     /// Delete topics and their records
     #[command(visible_alias = "rm")]
     Delete(change::DeleteArgs),
-}
-
-impl TopicArgs {
-    #[cfg(test)]
-    pub(crate) fn connect(&self) -> &Connect {
-        match &self.command {
-            TopicCommand::List(args) => &args.connect,
-            TopicCommand::Describe(args) => &args.connect,
-            TopicCommand::Create(args) => &args.connect,
-            TopicCommand::Alter(args) => &args.connect,
-            TopicCommand::AddPartitions(args) => &args.connect,
-            TopicCommand::SetReplicas(args) => &args.connect,
-            TopicCommand::Reassign(args) => &args.connect,
-            TopicCommand::ElectLeaders(args) => &args.connect,
-            TopicCommand::Trim(args) => &args.connect,
-            TopicCommand::Delete(args) => &args.connect,
-        }
-    }
+    /// Same as `klamm produce`
+    #[command(hide = true)]
+    Produce(produce::ProduceArgs),
+    /// Same as `klamm consume`
+    #[command(hide = true)]
+    Consume(consume::ConsumeArgs),
 }
 
 /// Runs the subcommand.
@@ -79,6 +68,8 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
         TopicCommand::ElectLeaders(args) => replicas::elect_leaders(args),
         TopicCommand::Trim(args) => change::trim(args),
         TopicCommand::Delete(args) => change::delete(args),
+        TopicCommand::Produce(args) => produce::run(args),
+        TopicCommand::Consume(args) => consume::run(args),
     }
 }
 
@@ -86,5 +77,7 @@ pub(crate) fn run(args: &TopicArgs) -> Result<(), Failure> {
 fn checked(pairs: &[(String, String)]) -> Result<BTreeMap<String, String>, Failure> {
     let config: BTreeMap<_, _> = pairs.iter().cloned().collect();
     config::validate_topic_config(&config).map_err(Failure::usage)?;
+    let rows = config.keys().filter_map(|key| config::rows::topic::find(key).ok());
+    config::ignored::warnings(rows).iter().for_each(output::warning);
     Ok(config)
 }

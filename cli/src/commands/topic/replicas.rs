@@ -32,7 +32,7 @@ pub(super) struct ReassignArgs {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 /// Give each partition of a topic more replicas, or fewer.
@@ -53,7 +53,7 @@ pub(super) struct SetReplicasArgs {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 /// Have preferred leaders lead again.
@@ -68,7 +68,7 @@ pub(super) struct ElectLeadersArgs {
     #[arg(long, requires = "topic")]
     unclean: bool,
     #[command(flatten)]
-    pub(super) connect: Connect,
+    connect: Connect,
 }
 
 type Moves = BTreeMap<TopicPartition, Option<Vec<i32>>>;

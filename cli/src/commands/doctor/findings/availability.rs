@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, Urgency, bring_back, counted, some};
+use super::{Finding, Urgency, bring_back, command, counted, some};
 use crate::facts::{Facts, PartitionFacts, TopicFacts};
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -83,8 +83,9 @@ fn without_leader(
             some(&names)
         ),
         format!(
-            "{back}; if its disk is gone for good, `klamm topic elect-leaders {topic} --unclean` \
-             goes on without the records that only it had"
+            "{back}; if its disk is permanently lost, {} elects another replica and loses the \
+             records that only that disk had",
+            command("topic elect-leaders", topic, "--unclean")
         ),
     ))
 }

@@ -2,6 +2,7 @@
 
 use crds::cluster::{ClusterReason, FINALIZE_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING};
 use crds::conditions::{self, READY, STALLED};
+use crds::topic::RECORDS_LOST;
 use crds::{Condition, ConditionStatus};
 
 use super::{Finding, Urgency};
@@ -13,9 +14,20 @@ const WAITING: [&str; 2] = [ROLLOUT_BLOCKED, STORAGE_PENDING];
 const HINT: &str = "; hint: ";
 /// Whoever is on the way is ready by then.
 const READY_WITHIN_MS: i64 = 600_000;
+/// How long the loss of a topic is reported. Its condition stays.
+const LOSS_REPORTED_MS: i64 = 86_400_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    facts.resources.iter().flat_map(|resource| of_resource(facts, resource)).collect()
+    let invalid = facts.file_errors.iter().map(|error| {
+        let (problem, hint) = error.split_once(HINT).unwrap_or((error, "correct the file"));
+        Finding::new(Urgency::Soon, "invalid-file", problem, hint)
+    });
+    facts
+        .resources
+        .iter()
+        .flat_map(|resource| of_resource(facts, resource))
+        .chain(invalid)
+        .collect()
 }
 
 fn of_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
@@ -44,6 +56,14 @@ fn of_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     if let Some(ready) = ready.filter(|ready| is_late(facts, resource, ready)) {
         findings.push(told(resource, ready, Urgency::Now, "not-ready"));
     }
+    if let Some(ready) =
+        ready.filter(|it| resource.is(ClusterReason::Draining) && it.message.contains(HINT))
+    {
+        findings.push(told(resource, ready, Urgency::Soon, "drain-blocked"));
+    }
+    if let Some(lost) = holds(RECORDS_LOST).filter(|it| !is_older(facts, it, LOSS_REPORTED_MS)) {
+        findings.push(told(resource, lost, Urgency::Now, "records-lost"));
+    }
     // One that ends by itself waits for nobody.
     if let Some(upgrade) = holds(FINALIZE_PENDING).filter(|it| it.message.contains(HINT)) {
         findings.push(told(resource, upgrade, Urgency::Sometime, "not-finalized"));
@@ -67,9 +87,12 @@ fn is_late(facts: &Facts, resource: &ResourceFacts, ready: &Condition) -> bool {
     if resource.kind != "Cluster" || is_ready || is_wanted || is_stalled {
         return false;
     }
-    let since = ready.last_transition_time.parse::<jiff::Timestamp>();
-    let is_long = since.is_ok_and(|at| facts.at_ms - at.as_millisecond() > READY_WITHIN_MS);
-    facts.brokers.is_empty() || is_long
+    facts.brokers.is_empty() || is_older(facts, ready, READY_WITHIN_MS)
+}
+
+fn is_older(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
+    let since = condition.last_transition_time.parse::<jiff::Timestamp>();
+    since.is_ok_and(|at| facts.at_ms - at.as_millisecond() > age_ms)
 }
 
 /// What a condition says, divided into the problem and what to do.

@@ -1,6 +1,6 @@
 //! Do readers get on?
 
-use super::{Finding, Urgency, counted, some};
+use super::{Finding, Urgency, command, counted, some};
 use crate::facts::{COMMITS_WITHIN_MS, Facts, GroupFacts, OffsetFacts};
 use crate::output;
 
@@ -43,8 +43,8 @@ fn ahead(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
             some(&names)
         ),
         format!(
-            "before anybody produces, move it to a time shortly before the loss: `klamm group \
-             reset {name} --to @TIME`"
+            "before producers resume, reset the group to a time shortly before the loss: {}",
+            command("group reset", name, "--to @TIME")
         ),
     ))
 }
@@ -89,7 +89,7 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         standing.iter().map(|it| format!("{}-{}", it.topic, it.partition)).collect();
     let first @ OffsetFacts { topic, partition, committed, .. } = *standing.first()?;
     let reader = reader(first).map_or("its consumers".to_owned(), |it| {
-        format!("{} at {}", it.client_id, it.host.trim_start_matches('/'))
+        format!("{} at {}", crate::shell::quote(&it.client_id), it.host.trim_start_matches('/'))
     });
     Some(Finding::new(
         Urgency::Now,
@@ -101,8 +101,8 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
             some(&names)
         ),
         format!(
-            "see the log of {reader}, and restart it; if it cannot deal with a record, `klamm \
-             consume {topic} -p {partition} --from {committed} -c 1` shows which"
+            "check the log of {reader} and restart it; if it is stuck on a record, print that record with {}",
+            command("consume", topic, &format!("-p {partition} --from {committed} -c 1"))
         ),
     ))
 }

@@ -3,6 +3,7 @@
 //! | file | asks |
 //! | --- | --- |
 //! | `availability.rs` | can all be read and written now? |
+//! | `logs.rs` | can every broker open and read its logs? |
 //! | `replicas.rs` | what does the loss of a broker cost? |
 //! | `quorum.rs` | who decides, and can one of them be missed? |
 //! | `disks.rs` | is there room, and for how long? |
@@ -23,7 +24,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::facts::Facts;
-use crate::output::counted;
+use crate::output::{counted, printable};
 
 mod availability;
 mod bucket;
@@ -35,6 +36,7 @@ mod groups;
 #[cfg(test)]
 mod healthy;
 mod leaders;
+mod logs;
 mod partitions;
 mod quorum;
 mod racks;
@@ -85,17 +87,20 @@ impl Finding {
         problem: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        // Clients and groups have any name that they like, also one that a terminal obeys.
-        let harmless = |text: String| text.replace(char::is_control, " ");
-        let (problem, remedy) = (harmless(problem.into()), harmless(remedy.into()));
-        Self { urgency, name, problem, remedy }
+        Self {
+            urgency,
+            name,
+            problem: printable(&problem.into()),
+            remedy: printable(&remedy.into()),
+        }
     }
 }
 
 /// All that is wrong, the most urgent first.
 pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
-    let subjects: [fn(&Facts) -> Vec<Finding>; 14] = [
+    let subjects: [fn(&Facts) -> Vec<Finding>; 15] = [
         availability::find,
+        logs::find,
         declared::find,
         quorum::find,
         disks::find,
@@ -113,8 +118,14 @@ pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
     let mut all: Vec<Finding> = subjects.iter().flat_map(|find| find(facts)).collect();
     all.sort_by_key(|finding| finding.urgency);
     if facts.is_kubernetes {
-        // There the same commands are those of the plugin.
-        all.iter_mut().for_each(|it| it.remedy = it.remedy.replace("`klamm ", "`kubectl klamm "));
+        // The plugin has the same commands, except for those that work on a broker's files.
+        for finding in &mut all {
+            finding.remedy = finding
+                .remedy
+                .replace("`klamm ", "`kubectl klamm ")
+                .replace("`kubectl klamm repair log", "`klamm repair log")
+                .replace("`kubectl klamm doctor log", "`klamm doctor log");
+        }
     }
     all
 }
@@ -127,6 +138,14 @@ fn some(names: &[String]) -> String {
     let more = names.len().saturating_sub(NAMED_MAX);
     let named = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
     if more > 0 { format!("{named} and {more} more") } else { named }
+}
+
+/// A command to suggest, in backticks, for the topic or group `name`.
+fn command(subcommand: &str, name: &str, options: &str) -> String {
+    let name = crate::shell::operand(name);
+    // Options cannot follow `--`.
+    let arguments = if name.starts_with('-') { [options, &name] } else { [&name, options] };
+    format!("`klamm {subcommand} {}`", arguments.join(" ").trim())
 }
 
 /// Ids as a person writes them.
@@ -219,5 +238,25 @@ mod tests {
         assert_eq!(some(&names), "t-0, t-1, t-2 and 2 more");
         assert_eq!(some(&names[..2]), "t-0, t-1");
         assert_eq!([1, 2].map(|count| counted(count, "topic")), ["1 topic", "2 topics"]);
+    }
+
+    #[test]
+    fn suggested_commands_quote_group_ids() {
+        for (id, committed, expected) in [
+            (
+                "my group; echo hello",
+                2_000,
+                "`klamm group reset 'my group; echo hello' --to @TIME`",
+            ),
+            ("-x", 2_000, "`klamm group reset --to @TIME -- -x`"),
+            ("$(x)", -5, "`klamm group delete '$(x)'`"),
+        ] {
+            let mut facts = healthy();
+            let mut group = facts.groups.remove("shop").unwrap();
+            group.offsets[0].committed = committed;
+            facts.groups.insert(id.to_owned(), group);
+            let remedy = &findings(&facts)[0].remedy;
+            assert!(remedy.contains(expected), "{remedy}");
+        }
     }
 }

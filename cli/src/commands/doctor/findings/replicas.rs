@@ -1,13 +1,14 @@
 //! What does the loss of a broker cost?
 
-use super::{Finding, Urgency, some};
+use super::{Finding, Urgency, command, some};
 use crate::facts::{Facts, OffsetFacts, TopicFacts};
 
 /// What bears the loss of a broker while another one is away.
 const SAFE: usize = 3;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
-    let brokers = facts.brokers.values().filter(|it| it.is_serving || !it.is_up).count();
+    let brokers =
+        facts.brokers.values().filter(|it| (it.is_serving || !it.is_up) && !it.is_draining).count();
     if brokers < 2 {
         // Then there is no other disk.
         return Vec::new();
@@ -35,7 +36,10 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     }
     let to = brokers.min(SAFE);
     let more = |topic: &str| {
-        format!("`klamm topic set-replicas {topic} --to {to}`, or `replicas: {to}` in its Topic")
+        format!(
+            "run {}, or set `replicas: {to}` in the Topic",
+            command("topic set-replicas", topic, &format!("--to {to}"))
+        )
     };
     let findings = [
         about(
@@ -54,8 +58,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             |topic| {
                 let fewer = to - 1;
                 format!(
-                    "`klamm topic alter {topic} -c min.insync.replicas={fewer}`, and {to} replicas \
-                     where there are fewer"
+                    "run {}, and use at least {to} replicas",
+                    command("topic alter", topic, &format!("-c min.insync.replicas={fewer}"))
                 )
             },
         ),
@@ -73,7 +77,10 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             "min-insync-one",
             "records may be acknowledged that only one broker has (min.insync.replicas=1)",
             |topic| {
-                format!("`klamm topic alter {topic} -c min.insync.replicas=2`, or in its Topic")
+                format!(
+                    "run {}, or set it in the Topic",
+                    command("topic alter", topic, "-c min.insync.replicas=2")
+                )
             },
         ),
     ];

@@ -1,6 +1,6 @@
 //! Is anything deleted before it is read?
 
-use super::{Finding, Urgency, counted, some};
+use super::{Finding, Urgency, command, counted, some};
 use crate::facts::{Facts, GroupFacts, OffsetFacts, TopicFacts};
 use crate::output;
 
@@ -37,8 +37,9 @@ fn lost(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
             some(&names)
         ),
         format!(
-            "keep records for longer than the group may be away: `klamm topic alter {topic} -c \
-             retention.ms=…`; a group that nobody needs goes with `klamm group delete {name}`"
+            "increase retention with {}, or delete the group if it is unused: {}",
+            command("topic alter", topic, "-c retention.ms=MILLISECONDS"),
+            command("group delete", name, "")
         ),
     ))
 }
@@ -57,8 +58,8 @@ fn nearly_lost(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding>
             output::age(left)
         ),
         format!(
-            "keep them for longer until it has caught up: `klamm topic alter {topic} -c \
-             retention.ms=…`"
+            "increase retention until the group has caught up: {}",
+            command("topic alter", topic, "-c retention.ms=MILLISECONDS")
         ),
     ))
 }

@@ -1,0 +1,142 @@
+//! One input of `klamm produce`, read in chunks and converted to UTF-8 if a byte-order mark calls for it.
+
+use std::io::{self, Read};
+use std::path::Path;
+
+use encoding_rs::{Decoder, Encoding, UTF_8};
+
+use crate::{output, user_file};
+
+const CHUNK_BYTES: usize = 64 * 1024;
+
+/// What to do with a byte-order mark.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mark {
+    /// Remove it, and convert UTF-16 to UTF-8.
+    Decode,
+    /// Keep it, and warn: the input may be binary.
+    Warn,
+    /// Keep it.
+    Keep,
+}
+
+/// A file, a pipe or standard input.
+pub(super) struct Source {
+    pub(super) name: String,
+    reader: Box<dyn Read + Send>,
+    /// `None` once the start of the input has been examined.
+    mark: Option<Mark>,
+    decoder: Option<Decoder>,
+}
+
+impl Source {
+    pub(super) fn open(path: &Path, mark: Mark) -> Result<Self, String> {
+        let name = if path == user_file::STDIN {
+            "standard input".to_owned()
+        } else {
+            path.display().to_string()
+        };
+        Ok(Self { name, reader: user_file::open(path)?, mark: Some(mark), decoder: None })
+    }
+
+    /// Whether nothing has been read yet.
+    pub(super) fn is_at_start(&self) -> bool {
+        self.mark.is_some()
+    }
+
+    /// The next bytes, or `None` at the end. Blocks.
+    pub(super) fn next_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let mut chunk = self.read()?;
+        let is_end = chunk.is_empty();
+        if let Some(mark) = self.mark.take().filter(|mark| *mark != Mark::Keep) {
+            self.examine_start(&mut chunk, mark)?;
+        }
+        if let Some(decoder) = &mut self.decoder {
+            let capacity = decoder.max_utf8_buffer_length(chunk.len()).expect("a chunk is small");
+            let mut text = String::with_capacity(capacity);
+            let (_, _, is_malformed) = decoder.decode_to_string(&chunk, &mut text, is_end);
+            if is_malformed {
+                return Err(io::Error::other(
+                    "invalid UTF-16; hint: --raw sends the bytes unchanged",
+                ));
+            }
+            chunk = text.into_bytes();
+        }
+        Ok((!is_end).then_some(chunk))
+    }
+
+    fn read(&mut self) -> io::Result<Vec<u8>> {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        let length = loop {
+            match self.reader.read(&mut chunk) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => break read?,
+            }
+        };
+        chunk.truncate(length);
+        Ok(chunk)
+    }
+
+    fn examine_start(&mut self, chunk: &mut Vec<u8>, mark: Mark) -> io::Result<()> {
+        // A pipe may deliver the mark in pieces.
+        if matches!(chunk[..], [0xef | 0xfe | 0xff] | [0xef, 0xbb]) {
+            self.reader.by_ref().take(2).read_to_end(chunk)?;
+        }
+        let warn = |text: &str| output::warning(format_args!("{}: {text}", self.name));
+        match Encoding::for_bom(chunk) {
+            Some(_) if mark == Mark::Warn => {
+                warn("the byte-order mark is sent as part of the first record")
+            }
+            Some((encoding, length)) => {
+                chunk.drain(..length);
+                if encoding != UTF_8 {
+                    warn("converting UTF-16 to UTF-8; --raw sends the bytes unchanged");
+                    self.decoder = Some(encoding.new_decoder_without_bom_handling());
+                }
+            }
+            None if mark == Mark::Warn => {}
+            None if matches!(
+                chunk[..],
+                [1..=255, 0, 1..=255, 0, ..] | [0, 1..=255, 0, 1..=255, ..]
+            ) =>
+            {
+                warn("this looks like UTF-16 without a byte-order mark; convert it to UTF-8 first");
+            }
+            None if chunk.trim_ascii_end().contains(&b'\r') && !chunk.contains(&b'\n') => {
+                warn("lines seem to end with CR alone; -D '\\r' splits records there");
+            }
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads `bytes`, delivered in two pieces.
+    fn read(bytes: &'static [u8], split: usize, mark: Mark) -> io::Result<Vec<u8>> {
+        let reader = Box::new(bytes[..split].chain(&bytes[split..]));
+        let mut source = Source { name: String::new(), reader, mark: Some(mark), decoder: None };
+        let mut all = Vec::new();
+        while let Some(chunk) = source.next_chunk()? {
+            all.extend(chunk);
+        }
+        Ok(all)
+    }
+
+    #[test]
+    fn marked_text_becomes_plain_utf8_however_the_chunks_fall() {
+        for bytes in [&b"\xef\xbb\xbf\xc3\xa4\n"[..], b"\xff\xfe\xe4\0\n\0", b"\xfe\xff\0\xe4\0\n"]
+        {
+            for split in 0..bytes.len() {
+                assert_eq!(read(bytes, split, Mark::Decode).unwrap(), "ä\n".as_bytes());
+                assert_eq!(read(bytes, split, Mark::Warn).unwrap(), bytes);
+                assert_eq!(read(bytes, split, Mark::Keep).unwrap(), bytes);
+            }
+        }
+        assert_eq!(read(b"\xff\x01\xe4", 1, Mark::Decode).unwrap(), b"\xff\x01\xe4");
+        assert!(read(b"\xff\xfea\0b", 0, Mark::Decode).is_err());
+    }
+}

@@ -1,0 +1,107 @@
+//! Reads files that users name: regular files, pipes or standard input, in the encodings that editors write.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use encoding_rs::{Encoding, UTF_8};
+
+/// The largest manifest or properties file.
+const TEXT_BYTES_MAX: u64 = 16 << 20;
+/// The path that stands for standard input.
+pub(crate) const STDIN: &str = "-";
+
+/// The length of `path` if it is a regular file. Anything else can be read only once.
+pub(crate) fn length(path: &Path) -> Option<u64> {
+    let metadata = path.metadata().ok().filter(|_| path != STDIN)?;
+    metadata.is_file().then_some(metadata.len())
+}
+
+/// The message for a file that cannot be read.
+pub(crate) fn unreadable(path: &Path, cause: impl std::fmt::Display) -> String {
+    format!("cannot read {}: {cause}", path.display())
+}
+
+/// Opens `path` for reading.
+#[expect(clippy::disallowed_methods, reason = "world::Disk cannot stream from a pipe")]
+pub(crate) fn open(path: &Path) -> Result<Box<dyn Read + Send>, String> {
+    if path == STDIN {
+        return Ok(Box::new(io::stdin()));
+    }
+    Ok(Box::new(File::open(path).map_err(|error| unreadable(path, error))?))
+}
+
+/// Reads `path` to its end, or fails if it has more than `limit` bytes.
+pub(crate) fn bytes(path: &Path, limit: u64) -> Result<Vec<u8>, String> {
+    let too_large =
+        || unreadable(path, format_args!("it exceeds the limit of {} MiB", limit >> 20));
+    if length(path).is_some_and(|length| length > limit) {
+        return Err(too_large());
+    }
+    let mut bytes = Vec::new();
+    open(path)?.take(limit + 1).read_to_end(&mut bytes).map_err(|error| unreadable(path, error))?;
+    if bytes.len() as u64 > limit { Err(too_large()) } else { Ok(bytes) }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte-order mark.
+pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, String> {
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]) {
+        Some(text) if !text.contains('\0') => Ok(text.into_owned()),
+        _ => Err(format!(
+            "{} is not {} text; hint: save it as UTF-8",
+            path.display(),
+            encoding.name()
+        )),
+    }
+}
+
+/// Reads a text file.
+pub(crate) fn text(path: &Path) -> Result<String, String> {
+    decode(path, &bytes(path, TEXT_BYTES_MAX)?)
+}
+
+/// Reads a Java properties file, which may also be in ISO 8859-1.
+pub(crate) fn properties(path: &Path) -> Result<String, String> {
+    let bytes = bytes(path, TEXT_BYTES_MAX)?;
+    match decode(path, &bytes) {
+        Err(_) if !bytes.contains(&0) && Encoding::for_bom(&bytes).is_none() => {
+            Ok(bytes.into_iter().map(char::from).collect())
+        }
+        decoded => decoded,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    fn read(with: fn(&Path) -> Result<String, String>, content: &[u8]) -> Result<String, String> {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(content).unwrap();
+        with(file.path())
+    }
+
+    #[test]
+    fn common_encodings_are_decoded() {
+        for content in [
+            &b"a\xc3\xa4"[..],
+            b"\xef\xbb\xbfa\xc3\xa4",
+            b"\xff\xfea\0\xe4\0",
+            b"\xfe\xff\0a\0\xe4",
+        ] {
+            assert_eq!(read(text, content).unwrap(), "aä");
+        }
+        assert_eq!(read(properties, b"a\xe4").unwrap(), "aä");
+        assert!(read(text, b"a\xe4").unwrap_err().contains("is not UTF-8"));
+        assert!(read(properties, b"a\0=\0").unwrap_err().contains("is not UTF-8"));
+    }
+
+    #[test]
+    fn endless_input_is_refused_at_the_limit() {
+        let error = text(Path::new("/dev/zero")).unwrap_err();
+        assert_eq!(error, "cannot read /dev/zero: it exceeds the limit of 16 MiB");
+    }
+}

@@ -1,0 +1,77 @@
+//! Clients and `doctor` when the cluster is suspended, full or damaged.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::process::{Background, ONE, Shell, Up, signal};
+
+#[test]
+fn a_consumer_continues_after_the_machine_was_suspended() {
+    let up = Up::with(ONE);
+    up.ok_with("produce t", "before\n");
+    let consumer = Background::start(&mut up.command("consume t -g shop --timeout 3s"), "");
+    consumer.wait_for("before");
+    up.signal("STOP");
+    // The consumer's next request is now unanswered.
+    std::thread::sleep(Duration::from_millis(200));
+    signal(&consumer.child, "STOP");
+    std::thread::sleep(Duration::from_secs(4));
+    signal(&consumer.child, "CONT");
+    std::thread::sleep(Duration::from_millis(200));
+    up.signal("CONT");
+    up.ok_with("produce t", "resumed\n");
+    assert_eq!(consumer.wait_for("resumed").matches("before").count(), 1);
+}
+
+/// Cuts the last batch of each non-empty log of `topic`, and restarts the broker.
+fn damage(mut up: Up, topic: &str) -> Up {
+    up.stop();
+    let entries = |dir: &Path| dir.read_dir().expect("it is a directory").flatten();
+    for partition in entries(&up.dir.path().join(".klamm/demo")) {
+        let segment = partition.path().join("00000000000000000000.log");
+        let length = segment.metadata().map_or(0, |it| it.len());
+        if length > 0 && partition.file_name().to_string_lossy().starts_with(topic) {
+            let file = std::fs::File::options().write(true).open(segment);
+            file.and_then(|file| file.set_len(length - 10)).expect("it is writable");
+        }
+    }
+    up.restart()
+}
+
+#[test]
+fn doctor_names_an_unreadable_partition() {
+    let up = Up::with(ONE);
+    up.ok_with("produce orders", "a\n");
+    let up = damage(up, "orders");
+    let said = up.run("doctor --watch 0s");
+    assert_eq!(said.code, 1, "{said:?}");
+    assert!(said.out.starts_with("now ") && said.out.contains(": orders-0\n"), "{said:?}");
+    assert!(said.out.contains("`klamm repair log "), "{said:?}");
+    let said = up.run("doctor log .klamm/demo/orders-0");
+    assert!(said.err.contains("`klamm repair log .klamm/demo/orders-0`"), "{said:?}");
+}
+
+/// By default a producer retries for longer than this test waits.
+#[test]
+fn a_refused_producer_reports_the_cause_and_keeps_to_its_timeout() {
+    let up = Up::with(ONE);
+    up.ok_with("produce orders", "a\n");
+    let up = damage(up, "orders");
+    let said = Background::start(&mut up.command("produce orders --timeout 5s"), "b\n")
+        .wait_for("\nerror: ");
+    assert!(said.starts_with("warning: retrying: orders-0: "), "{said}");
+}
+
+/// The rebalance timeout is longer than this test waits.
+#[test]
+fn a_member_without_a_coordinator_reports_the_cause_and_keeps_to_its_timeout() {
+    let up = Up::with(ONE);
+    up.ok_with("produce orders", "a\n");
+    up.ok("consume orders -g shop -e");
+    let up = damage(up, "__consumer_offsets");
+    let said = Background::start(&mut up.command("consume orders -g shop -e --timeout 5s"), "")
+        .wait_for("\nerror: ");
+    assert!(said.starts_with("warning: retrying: ") && said.contains("group shop"), "{said}");
+    let doctor = up.run("doctor --watch 0s");
+    assert!(doctor.code == 1 && doctor.out.contains("__consumer_offsets"), "{doctor:?}");
+}
