@@ -10,7 +10,7 @@ use crate::{session, up};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM_COMMIT"), ")");
 
-/// Event streaming that speaks Kafka: brokers, topics, groups, records.
+/// Kafka-compatible event streaming.
 #[derive(Debug, Parser)]
 #[command(
     name = "klamm",
@@ -21,7 +21,7 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM_
     after_help = "Start with `klamm up`, then `klamm produce TOPIC` and `klamm consume TOPIC`."
 )]
 pub(crate) struct Args {
-    /// How logs are written to standard error; KLAMM_LOG says which.
+    /// Format of the logs on standard error; KLAMM_LOG sets the level.
     #[arg(long, global = true, value_name = "FORMAT", default_value = "text")]
     pub(crate) log_format: LogFormat,
 
@@ -32,33 +32,33 @@ pub(crate) struct Args {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a whole system on this machine, from YAML files if there are any
+    /// Run a local cluster, optionally from YAML manifests
     Up(up::UpArgs),
-    /// Run one broker, from a properties file
+    /// Run a single broker from a properties file
     Broker(commands::broker::BrokerArgs),
-    /// Reconcile the resources of a Kubernetes API server
+    /// Run the Kubernetes operator
     Operator(commands::operator::OperatorArgs),
-    /// Look at brokers, and take them out of service without anybody noticing
+    /// Inspect, drain, balance and upgrade brokers
     Cluster(commands::cluster::ClusterArgs),
-    /// List, describe, create, alter, grow, move and delete topics
+    /// List, describe, create, alter, reassign and delete topics
     Topic(commands::topic::TopicArgs),
     /// List, describe, reset and delete consumer groups
     Group(commands::group::GroupArgs),
-    /// See what is in the bucket, and whether it answers
+    /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
-    /// Send records, one per line of the input
+    /// Produce records, one per input line
     Produce(commands::produce::ProduceArgs),
-    /// Print records
+    /// Consume records and print them
     Consume(commands::consume::ConsumeArgs),
     /// Show Clusters, Topics and ConsumerGroups with their conditions
     Get(commands::get::GetArgs),
-    /// Delete the resources of YAML files, by their deletion policy
+    /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),
-    /// Show live what brokers, topics and groups do
+    /// Show live activity of brokers, topics and groups
     Top(commands::top::TopArgs),
-    /// Say what is wrong with a cluster, and what mends it; or look into what is on disk
+    /// Diagnose a cluster and suggest fixes, or inspect a log on disk
     Doctor(commands::doctor::DoctorArgs),
-    /// Gather all that is needed to help from afar in one file
+    /// Create a support bundle
     Report(commands::report::ReportArgs),
     /// Print a completion script for a shell
     Completions(commands::completions::CompletionsArgs),
@@ -67,7 +67,7 @@ pub(crate) enum Command {
 /// How the brokers are reached.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Connect {
-    /// Brokers to begin with, separated by commas
+    /// Bootstrap servers, separated by commas; the default port is 9092
     #[arg(
         short,
         long,
@@ -97,10 +97,10 @@ fn with_default_port(address: &str) -> Result<String, std::convert::Infallible> 
 /// Whether to wait for what goes on by itself, and how long.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Wait {
-    /// Wait until it is done
+    /// Wait for the operation to finish
     #[arg(long = "wait")]
     pub(crate) is_wanted: bool,
-    /// How long to wait
+    /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = session::duration)]
     pub(crate) within: Duration,
 }
@@ -127,10 +127,11 @@ mod tests {
         let mut command = Args::command().term_width(100);
         command.build();
         let mut text = String::from(
-            "# Command line\n\nMade from the program's own help; refresh with `KLAMM_UPDATE=1 cargo test \
-             -p klamm`.\n\nExit codes: 0 done, 1 failed, 2 wrong command line. Results go to standard \
-             output, everything else to standard error. Logs are filtered by `KLAMM_LOG`, a level such as \
-             `debug` or levels by room such as `broker=debug,info`.\n",
+            "# Command line\n\nGenerated from the built-in help. Update it with `KLAMM_UPDATE=1 \
+             cargo test -p klamm`.\n\nExit codes: 0 for success, 1 for failure, 2 for invalid \
+             usage. Results go to standard output, and everything else to standard error. \
+             `KLAMM_LOG` sets the log level, such as `debug`, or levels per module, such as \
+             `broker=debug,info`.\n",
         );
         document(&mut command, &mut text);
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");

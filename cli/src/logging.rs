@@ -10,7 +10,7 @@ use crate::failure::Failure;
 /// How logs are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// Lines for people.
+    /// Human-readable lines.
     #[default]
     Text,
     /// One JSON object per line.
@@ -21,8 +21,10 @@ pub(crate) enum LogFormat {
 pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
     let filter = match std::env::var("KLAMM_LOG") {
         Ok(text) if !text.is_empty() => EnvFilter::try_new(quietly(&text)).map_err(|error| {
-            Failure::usage(format!("KLAMM_LOG={text:?} is no filter: {error}"))
-                .hint("a level such as info or debug, or levels by room: broker=debug,info")
+            Failure::usage(format!("invalid filter KLAMM_LOG={text:?}: {error}")).hint(
+                "use a level such as info or debug, or levels per module such as \
+                     broker=debug,info",
+            )
         })?,
         Ok(_) | Err(_) => EnvFilter::new(quietly(default)),
     };

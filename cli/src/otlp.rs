@@ -62,10 +62,10 @@ async fn carry(mut spans: mpsc::Receiver<Span>, exporter: SpanExporter, clock: A
         match (&sent, did_fail) {
             (Err(error), false) => tracing::warn!(
                 %error,
-                "traces are dropped until the collector takes them; hint: klamm.trace.endpoint is where it \
-                 takes OTLP over HTTP, usually on port 4318"
+                "trace export failed; dropping traces until it recovers; hint: \
+                 klamm.trace.endpoint must be an OTLP/HTTP endpoint, usually on port 4318"
             ),
-            (Ok(()), true) => tracing::info!("the collector takes traces again"),
+            (Ok(()), true) => tracing::info!("trace export recovered"),
             (Ok(()), false) | (Err(_), true) => {}
         }
         did_fail = sent.is_err();

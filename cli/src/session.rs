@@ -81,7 +81,7 @@ async fn begin<F: Future<Output = Result<Running, StartError>>>(
 
 #[cfg(not(feature = "otlp"))]
 fn export(_: &World, _: &Running, _: i32, _: &str) -> Result<(), &'static str> {
-    Err("this klamm was built without the feature otlp")
+    Err("this binary was built without the otlp feature")
 }
 
 /// Says early what is wrong with a bucket. The broker starts all the same: a person may put it right while it runs.
@@ -89,9 +89,10 @@ async fn try_bucket(bucket: Arc<dyn Bucket>, dice: Arc<dyn Dice>) {
     match bucket::probe(&*bucket, &*dice).await {
         Ok(Abilities { conditions: true }) => tracing::info!("klamm.tier.bucket can be used"),
         Ok(Abilities { conditions: false }) => tracing::warn!(
-            "the store of klamm.tier.bucket passes over the conditions of writes: of two clusters with the same bucket neither \
-             would find out, and each would remove what the other needs; hint: make sure that no other cluster has this bucket \
-             and prefix, or use a store that keeps conditions (If-Match, If-None-Match)"
+            "the object store ignores conditional writes, so two clusters that share \
+             klamm.tier.bucket could delete each other's data unnoticed; hint: make sure that no \
+             other cluster uses this bucket and prefix, or use a store that supports If-Match and \
+             If-None-Match"
         ),
         Err(error) => tracing::error!(%error, "klamm.tier.bucket cannot be used"),
     }

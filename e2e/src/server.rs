@@ -409,7 +409,7 @@ impl Venue for Server {
         println!("{alone} records are in the bucket alone");
         self.klamm(&["tier", "verify", topic])?;
         let said = self.klamm(&["tier", "gc"])?;
-        ensure!(said.starts_with("removed 0 objects"), "{said}");
+        ensure!(said.starts_with("removed 0 unreferenced objects"), "{said}");
         Ok(())
     }
 }

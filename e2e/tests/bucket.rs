@@ -91,37 +91,37 @@ fn what_is_wrong_is_told_with_its_remedy() {
         (
             "klamm.tier.credentials.dir",
             &keys("id", ("nobody", OWNER.1)),
-            "does not know the access key id; hint: correct AWS_ACCESS_KEY_ID in",
+            "does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID in",
         ),
         (
             "klamm.tier.credentials.dir",
             &keys("secret", (OWNER.0, "guessed")),
-            "not the secret of the access key id; hint: correct AWS_SECRET_ACCESS_KEY in",
+            "does not match the access key id; hint: correct AWS_SECRET_ACCESS_KEY in",
         ),
         (
             "klamm.tier.credentials.dir",
             &keys("stranger", STRANGER),
-            "does not permit s3:PutObject on the bucket tier; hint: permit it",
+            "does not permit s3:PutObject on the bucket tier: AccessDenied",
         ),
         ("klamm.tier.credentials.dir", &keys("empty", ("", "")), "the file is empty; hint: "),
         ("klamm.tier.credentials.dir", "/nowhere", "file not found; hint: "),
-        ("klamm.tier.ca.file", &other, "nobody who is trusted vouches for it; hint: say in"),
-        ("klamm.tier.ca.file", "/nowhere.pem", "hint: klamm.tier.ca.file has certificates"),
+        ("klamm.tier.ca.file", &other, "not signed by a trusted authority; hint: put"),
+        ("klamm.tier.ca.file", "/nowhere.pem", "hint: klamm.tier.ca.file must contain PEM"),
         (
             "klamm.tier.ca.file",
             &format!("{owner}/AWS_ACCESS_KEY_ID"),
-            "there is no certificate in it; hint: ",
+            "contains no certificate; hint: ",
         ),
-        ("klamm.tier.endpoint", &dead, "nobody listens at"),
+        ("klamm.tier.endpoint", &dead, "refused; hint: start the store"),
         (
             "klamm.tier.endpoint",
             &server.endpoint().replace("127.0.0.1", "localhost"),
-            "its certificate is for other names; hint: call it by one of those",
+            "its certificate does not match the host name; hint: use a name",
         ),
         (
             "klamm.tier.endpoint",
             &plain.endpoint().replace("http", "https"),
-            "it does not speak TLS; hint: begin klamm.tier.endpoint with http://",
+            "does not use TLS; hint: use http:// in klamm.tier.endpoint",
         ),
     ] {
         let settings = right.map(|(k, v)| if k == key { (key, value) } else { (k, v) });

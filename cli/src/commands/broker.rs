@@ -15,16 +15,17 @@ use crate::{environment, output, session, user_file};
 /// How often a broker that is kept stopped looks whether it still is.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Run one broker, from a properties file.
+/// Run a single broker from a properties file.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "A setting is looked up on the command line, then in the environment \
-                        (KLAMM_LOG_DIRS is log.dirs), then in the file, then in the defaults.")]
+#[command(after_help = "Precedence, from highest to lowest: --set, KLAMM_* variables \
+                        (KLAMM_LOG_DIRS sets log.dirs), KAFKA_* variables with --kafka-env, the \
+                        file, the defaults.")]
 pub(crate) struct BrokerArgs {
-    /// Settings by Kafka's names, as Java properties
+    /// Properties file with Kafka setting names (at most 16 MiB)
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// One more setting, which wins over file and environment; may be repeated
+    /// Override a setting; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 
@@ -49,7 +50,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             biased;
             asked = &mut stop_asked => {
                 asked?;
-                output::note("stopped before it served");
+                output::note("stopped during startup");
                 return Ok(());
             }
             entered = session::enter_broker(&world, settings) => entered.map_err(Failure::new)?,
@@ -68,7 +69,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             biased;
             asked = stop_asked => asked?,
             why = running.failed() => {
-                let hint = "give its log.dirs room, or another disk, and start it again";
+                let hint = "free space in log.dirs or replace the disk, then restart the broker";
                 return Err(Failure::new(why).or_hint(hint));
             }
             () = serves => {}
@@ -81,12 +82,12 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             why = running.failed() => output::note(why),
             again = session::stop_asked() => {
                 again?;
-                output::note("told again: stopping at once");
+                output::note("second signal received; stopping immediately");
             }
         }
         running.stop().await.map_err(|error| {
-            Failure::new(format!("stopped, but not cleanly: {error}"))
-                .hint("nothing is lost; the next start checks the logs and takes longer")
+            Failure::new(format!("unclean shutdown: {error}"))
+                .hint("the next start runs log recovery and takes longer")
         })
     })
 }
@@ -116,7 +117,7 @@ fn read(args: &BrokerArgs) -> Result<(Settings, bool), Failure> {
 /// Does nothing but to answer probes, until it is told to stop or its file says something else. Kubernetes changes that
 /// in its place, late, and starts the next process, which serves.
 fn stay_fenced(args: &BrokerArgs, world: &World, settings: Settings) -> Result<(), Failure> {
-    output::note("fenced: nothing is started until `kubectl klamm unfence`");
+    output::note("this broker is fenced and stays idle until `kubectl klamm unfence`");
     session::run(async {
         let is_over = async {
             while read(args).is_ok_and(|(_, is_fenced)| is_fenced) {
@@ -128,7 +129,7 @@ fn stay_fenced(args: &BrokerArgs, world: &World, settings: Settings) -> Result<(
             asked = session::stop_asked() => asked,
             failed = Broker::stay_fenced(world.clone(), settings) => failed.map_err(Failure::new),
             () = is_over => {
-                output::note("fenced no more: the next process serves");
+                output::note("this broker is no longer fenced; exiting so that it restarts");
                 Ok(())
             }
         }

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 /// Print a completion script for a shell.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
-    /// Which shell; for bash: source <(klamm completions bash)
+    /// Target shell; in bash, run: source <(klamm completions bash)
     shell: Shell,
 }
 

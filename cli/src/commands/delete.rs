@@ -15,22 +15,22 @@ use crate::{output, session};
 /// How often it is looked whether the resources have gone.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Delete the resources of YAML files, by their deletion policy.
+/// Delete the resources in manifests, following their deletion policy.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A Topic is deleted with its records, unless it says deletionPolicy: Retain. A \
-                        ConsumerGroup stays unless it says deletionPolicy: DeleteGroup. A Cluster's \
-                        brokers stop, and its data stays on disk.\n\
-                        Taking a document out of a file deletes nothing."
+    after_help = "Deleting a Topic deletes its records, unless it has deletionPolicy: Retain. \
+                  Deleting a ConsumerGroup keeps the group, unless it has deletionPolicy: \
+                  DeleteGroup. Deleting a Cluster stops its brokers and keeps its data on \
+                  disk.\nRemoving a document from a file deletes nothing."
 )]
 pub(crate) struct DeleteArgs {
-    /// YAML files whose resources are deleted; may be repeated
+    /// Manifest file, directory, or - for standard input; may be repeated
     #[arg(short, long, value_name = "FILE", required = true)]
     file: Vec<PathBuf>,
-    /// Where `klamm up` keeps its data [default: .klamm/CLUSTER]
+    /// Data directory of `klamm up` [default: .klamm/CLUSTER]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// How long to wait until they have gone
+    /// Maximum time to wait for the deletion
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = session::duration)]
     timeout: Duration,
 }
@@ -54,9 +54,13 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     session::run(async {
         for (dir, mut keys) in by_dir {
             if !status_file::is_running(&*world.disk, &dir) {
-                return Err(Failure::new(format!("no `klamm up` runs on {}", dir.display())).hint(
-                    "start it, or name its folder with --data-dir; `klamm topic delete` and `klamm \
-                     group delete` need only a broker",
+                return Err(Failure::new(format!(
+                    "`klamm up` is not running in {}",
+                    dir.display()
+                ))
+                .hint(
+                    "start it, or set --data-dir; `klamm topic delete` and `klamm group delete` \
+                     work without it",
                 ));
             }
             // As they go: the Cluster's brokers delete its topics.
@@ -76,14 +80,18 @@ fn known(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failur
     let (there, gone) = (keys_of(&file.resources), keys_of(&file.deleted));
     let is_known = |key: &Key| there.contains(key) || gone.contains(key);
     if let Some(key) = keys.iter().find(|key| !is_known(key)) {
-        return Err(Failure::new(format!("the `klamm up` on {} has no {key}", dir.display())).hint(
-            "`klamm get` shows what it has; `klamm topic delete` and `klamm group delete` delete \
-             what it does not have",
+        return Err(Failure::new(format!(
+            "the `klamm up` in {} does not manage {key}",
+            dir.display()
+        ))
+        .hint(
+            "list its resources with `klamm get`; delete others with `klamm topic delete` or \
+             `klamm group delete`",
         ));
     }
     let (there, gone): (Vec<Key>, Vec<Key>) = keys.into_iter().partition(|it| there.contains(it));
     for key in gone {
-        output::line(format_args!("{key} was deleted before"))?;
+        output::line(format_args!("{key} was already deleted"))?;
     }
     Ok(there)
 }
@@ -105,13 +113,14 @@ async fn wait(world: &World, dir: &Path, keys: &[Key], timeout: Duration) -> Res
             Some(key) if world.clock.tick() >= until => {
                 let found = there.iter().find(|it| it.key() == *key);
                 let why = found.map(|it| status_file::ready(it).2).unwrap_or_default();
-                return Err(Failure::new(format!("{key} is still there: {why}"))
-                    .hint("it goes on in the background; `klamm get` shows how far it is"));
+                return Err(Failure::new(format!(
+                    "timed out waiting for the deletion of {key}: {why}"
+                ))
+                .hint("the deletion continues in the background; follow it with `klamm get`"));
             }
             None if world.clock.tick() >= until => {
-                return Err(
-                    Failure::new("`klamm up` does not answer").hint("is it running, and healthy?")
-                );
+                return Err(Failure::new("`klamm up` is not responding")
+                    .hint("check its output for errors"));
             }
             None | Some(_) => {}
         }

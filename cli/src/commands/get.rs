@@ -17,19 +17,19 @@ use crate::up::status_file::{self, StatusFile};
 /// Show Clusters, Topics and ConsumerGroups with their conditions.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Resources come from the status.json of a `klamm up` that was started in this \
-                        folder, or in --data-dir. Without one, the brokers are asked."
+    after_help = "Resources are read from the status.json of a `klamm up` that runs in this \
+                  directory or in --data-dir. If there is none, the brokers are queried."
 )]
 pub(crate) struct GetArgs {
-    /// Which kind
+    /// Kind of resource
     #[arg(default_value = "all")]
     kind: KindArg,
-    /// Only resources of this name
+    /// Show only resources with this name
     name: Option<String>,
-    /// Where `klamm up` keeps its data [default: every folder in .klamm]
+    /// Data directory of `klamm up` [default: every directory in .klamm]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -74,10 +74,10 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
         .collect();
     if wanted.is_empty() && args.name.is_some() {
         return Err(Failure::new(format!(
-            "there is no {}",
+            "resource {} not found",
             args.name.as_deref().unwrap_or_default()
         ))
-        .hint("`klamm get` shows what there is"));
+        .hint("list the resources with `klamm get`"));
     }
     match args.output {
         Format::Json => {
@@ -96,7 +96,7 @@ fn print(wanted: &[(&StatusFile, &Resource)]) -> Result<(), Failure> {
         for (file, resource) in wanted.iter().filter(|(_, it)| it.kind() == kind) {
             let mut cells = row(resource);
             if file.unmanaged.contains(&resource.key().to_string()) {
-                cells.push("not in any file: left alone".to_owned());
+                cells.push("unmanaged: not declared in any file".to_owned());
             }
             table.row(cells);
             is_empty = false;

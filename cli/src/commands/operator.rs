@@ -13,26 +13,27 @@ const NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace
 /// The namespace of an operator that runs outside of Kubernetes and is told none.
 const DEFAULT_NAMESPACE: &str = "klamm-system";
 
-/// Reconcile the resources of a Kubernetes API server.
+/// Run the Kubernetes operator.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Inside of a pod it uses the pod's service account, elsewhere the kubeconfig. The chart \
-                        klamm-operator starts it with all that it needs."
+    after_help = "In a pod, the operator uses the pod's service account; elsewhere it uses the \
+                  kubeconfig. The klamm-operator Helm chart deploys it with the permissions it \
+                  needs."
 )]
 pub(crate) struct OperatorArgs {
-    /// Only these namespaces, separated by commas; all if left out
+    /// Namespaces to watch, separated by commas [default: all]
     #[arg(long, env = "KLAMM_WATCH_NAMESPACES", value_name = "NAMESPACES", value_delimiter = ',')]
     watch_namespaces: Vec<String>,
-    /// Its own namespace, where its lease is [default: the pod's]
+    /// Namespace of the operator and its Lease [default: the pod's namespace]
     #[arg(long, env = "KLAMM_NAMESPACE", value_name = "NAMESPACE")]
     namespace: Option<String>,
-    /// The name of the lease by which several operators agree on who writes
+    /// Name of the Lease for leader election
     #[arg(long, value_name = "NAME", default_value = "klamm-operator")]
     lease: String,
-    /// What this operator calls itself in the lease [default: the host's name]
+    /// Identity for leader election [default: the host name]
     #[arg(long, env = "KLAMM_POD_NAME", value_name = "NAME")]
     identity: Option<String>,
-    /// The image of brokers whose Cluster names none
+    /// Default broker image for Clusters that specify none
     #[arg(
         long,
         env = "KLAMM_BROKER_IMAGE",
@@ -40,13 +41,13 @@ pub(crate) struct OperatorArgs {
         required_unless_present_any = ["check", "release"]
     )]
     broker_image: Option<String>,
-    /// Where probes and metrics are served; "off" for nowhere
+    /// Address for probes and metrics, or "off"
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:9644")]
     http: String,
-    /// Only ask whether an operator does its work here, with the rights that it has
+    /// Check that an operator is running and has the required permissions, then exit
     #[arg(long, conflicts_with = "release")]
     check: bool,
-    /// Only let all resources go: none waits for an operator any more before it is deleted. Brokers run on
+    /// Remove the operator's finalizers from all resources, then exit; brokers keep running
     #[arg(long)]
     release: bool,
 }
@@ -77,7 +78,7 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
     if args.check {
         return session::run(async move {
             let told = kubernetes::check(world, options).await.map_err(|why| {
-                Failure::new(why).hint("see the operator's log, and `helm status`")
+                Failure::new(why).hint("check the operator's log and `helm status`")
             })?;
             output::line(&told)
         });
@@ -85,7 +86,7 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
     if args.release {
         return session::run(async move {
             let count = kubernetes::release(world, options).await.map_err(Failure::new)?;
-            output::line(format_args!("{count} resources let go; brokers run on"))
+            output::line(format_args!("released {count} resources; brokers keep running"))
         });
     }
     session::run(async move {
@@ -96,7 +97,7 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
         });
         kubernetes::run(world, options, stop).await.map_err(|error| {
             Failure::new(error)
-                .hint("inside of a pod it needs a service account, elsewhere a kubeconfig")
+                .hint("the operator needs a service account in a pod, or a kubeconfig elsewhere")
         })
     })
 }

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// See what is in the bucket, and whether it answers.
+/// Inspect and maintain tiered storage.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TierArgs {
     #[command(subcommand)]
@@ -21,20 +21,20 @@ pub(crate) struct TierArgs {
 
 #[derive(Debug, Subcommand)]
 enum TierCommand {
-    /// Show how far topics are copied, and whether the bucket answers
+    /// Show the health of the bucket and the number of records in each tier
     Status(StatusArgs),
-    /// Read what is in the bucket, and compare it with its checksums
+    /// Verify the checksums of all segments in the bucket
     Verify(VerifyArgs),
-    /// Remove objects that nothing names now, not only once a day
+    /// Delete unreferenced objects now instead of waiting for the daily cleanup
     Gc(GcArgs),
 }
 
-/// Show how far topics are copied, and whether the bucket answers.
+/// Show the health of the bucket and the number of records in each tier.
 #[derive(Debug, clap::Args)]
 struct StatusArgs {
-    /// These topics only
+    /// Topics to include [default: all]
     topics: Vec<String>,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -45,7 +45,7 @@ struct StatusArgs {
 /// the result comes here.
 #[derive(Debug, clap::Args)]
 struct VerifyArgs {
-    /// These topics only
+    /// Topics to include [default: all]
     topics: Vec<String>,
     #[command(flatten)]
     connect: Connect,
@@ -117,10 +117,12 @@ async fn verify(admin: &Admin, wanted: &[String]) -> Result<(), Failure> {
     bar.finish_and_clear();
     let size = indicatif::HumanBytes(bytes);
     match damaged {
-        0 => output::line(format_args!("{segments} segments ({size}) are whole")),
-        _ => Err(Failure::new(format!("{damaged} of {segments} segments ({size}) are damaged")).hint(
-            "restore these objects from a version or a copy of the bucket; `klamm topic trim` goes on without them",
-        )),
+        0 => output::line(format_args!("{segments} segments ({size}) are intact")),
+        _ => Err(Failure::new(format!("{damaged} of {segments} segments ({size}) are damaged"))
+            .hint(
+                "restore these objects from a bucket version or a backup, or skip them with `klamm \
+             topic trim`",
+            )),
     }
 }
 
@@ -135,7 +137,7 @@ async fn gc(admin: &Admin) -> Result<(), Failure> {
     bar.finish_and_clear();
     let deleted = admin.sweep_deleted_topics().await?;
     output::line(format_args!(
-        "removed {removed} objects that nothing named, and {deleted} of deleted topics"
+        "removed {removed} unreferenced objects and {deleted} objects of deleted topics"
     ))
 }
 
@@ -143,8 +145,8 @@ async fn gc(admin: &Admin) -> Result<(), Failure> {
 async fn partitions(admin: &Admin, wanted: &[String]) -> Result<BTreeSet<TopicPartition>, Failure> {
     let metadata = admin.topics((!wanted.is_empty()).then_some(wanted)).await?;
     if let Some(missing) = wanted.iter().find(|name| !metadata.topics.contains_key(*name)) {
-        return Err(Failure::new(format!("there is no topic {missing}"))
-            .hint("`klamm topic list` shows what there is"));
+        return Err(Failure::new(format!("topic {missing} does not exist"))
+            .hint("list the topics with `klamm topic list`"));
     }
     let partitions = metadata.topics.iter().flat_map(|(name, topic)| {
         topic.partitions.keys().map(move |index| TopicPartition::new(name, *index))
@@ -189,12 +191,14 @@ impl Share {
 
 fn print(status: &Status) -> Result<(), Failure> {
     match &status.trouble {
-        Some(why) => output::line(format_args!("the bucket fails: {why}\n"))?,
-        None if status.topics.is_empty() => return output::line("nothing is in a bucket"),
-        None => output::line(format_args!("the bucket answers\n"))?,
+        Some(why) => output::line(format_args!("requests to the bucket are failing: {why}\n"))?,
+        None if status.topics.is_empty() => {
+            return output::line("no records are in tiered storage");
+        }
+        None => output::line(format_args!("the bucket is reachable\n"))?,
     }
     let mut table =
-        Table::new(&["TOPIC", "PARTITIONS", "BUCKET ALONE", "BUCKET AND DISKS", "DISKS ALONE"]);
+        Table::new(&["TOPIC", "PARTITIONS", "BUCKET ONLY", "BUCKET AND LOCAL", "LOCAL ONLY"]);
     for (name, share) in &status.topics {
         table.row([
             name.clone(),

@@ -92,7 +92,7 @@ pub(crate) async fn metrics(world: &World, host: &str, port: u16) -> Result<Page
         biased;
         answer = ask(world, host, port) => answer.map_err(|error| error.to_string())?,
         () = world.clock.sleep(PATIENCE) => {
-            return Err(format!("no answer within {} s", PATIENCE.as_secs()));
+            return Err(format!("no response within {} s", PATIENCE.as_secs()));
         }
     };
     let asked_ms = i64::midpoint(before_ms, world.clock.wall_ms());
@@ -111,10 +111,10 @@ async fn ask(world: &World, host: &str, port: u16) -> std::io::Result<Vec<u8>> {
 }
 
 fn read(answer: &str, asked_ms: i64) -> Result<Page, String> {
-    let (head, text) = answer.split_once("\r\n\r\n").ok_or("this is no answer of HTTP")?;
+    let (head, text) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
     let (status, headers) = head.split_once("\r\n").unwrap_or((head, ""));
     if status.split(' ').nth(1) != Some("200") {
-        return Err(format!("it says {status:?}"));
+        return Err(format!("unexpected status {status:?}"));
     }
     let date = headers.lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
@@ -175,7 +175,10 @@ mod tests {
         assert_eq!(page.text, "klamm_topics 1\n\r\n\r\n");
         assert_eq!(page.clock_ahead_ms, Some(10_500));
         assert_eq!(read("HTTP/1.1 200 OK\r\n\r\nx", 0).unwrap().clock_ahead_ms, None);
-        assert_eq!(read("HTTP/1.1 404 No\r\n\r\n", 0), Err("it says \"HTTP/1.1 404 No\"".into()));
+        assert_eq!(
+            read("HTTP/1.1 404 No\r\n\r\n", 0),
+            Err("unexpected status \"HTTP/1.1 404 No\"".into())
+        );
         assert!(read("SSH-2.0", 0).is_err());
     }
 

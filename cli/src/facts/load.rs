@@ -104,7 +104,7 @@ async fn add_storage(admin: &Admin, facts: &mut Facts) {
         let dirs = match admin.describe_log_dirs(id).await {
             Ok(dirs) => dirs,
             Err(error) => {
-                facts.lack(&format!("what broker {id} stores"), &error);
+                facts.lack(&format!("disk usage of broker {id}"), &error);
                 continue;
             }
         };

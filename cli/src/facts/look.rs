@@ -15,7 +15,7 @@ use crate::up::status_file;
 /// Which cluster is looked at, and for how long.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct LookArgs {
-    /// How long to watch what grows
+    /// How long to sample throughput and group progress
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = session::duration)]
     watch: Duration,
     #[command(flatten)]

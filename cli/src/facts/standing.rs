@@ -50,14 +50,18 @@ pub(crate) async fn gather(admin: &Admin, watch: Duration) -> Result<Facts, Erro
     add_broker_settings(admin, &mut facts).await;
     match admin.describe_voters().await {
         Ok(voters) => facts.voters = voters.into_iter().map(voter).collect(),
-        Err(error) => facts.lack("who votes", &error),
+        Err(error) => facts.lack("the metadata quorum", &error),
     }
     match add_brokers(admin, &mut facts).await {
         Ok(()) => {
             add_upkeep(admin, &mut facts).await;
             add_delays(admin, &mut facts).await;
         }
-        Err(error) => facts.lack("what only a Klamm tells, such as which brokers are down", &error),
+        Err(error) => facts.lack(
+            "broker states, feature levels and tiered storage (requires an internal Klamm \
+             listener)",
+            &error,
+        ),
     }
     Ok(facts)
 }
@@ -65,7 +69,7 @@ pub(crate) async fn gather(admin: &Admin, watch: Duration) -> Result<Facts, Erro
 async fn wait(admin: &Admin, watch: Duration) {
     let clock = &admin.cluster().world().clock;
     let until = clock.tick() + watch;
-    let bar = output::progress(watch.as_secs(), "s: what grows, and who reads?");
+    let bar = output::progress(watch.as_secs(), "s: sampling throughput and group progress");
     while clock.tick() < until {
         bar.set_position(watch.saturating_sub(until.saturating_sub(clock.tick())).as_secs());
         clock.sleep_until(until.min(clock.tick() + Duration::from_secs(1))).await;
@@ -76,7 +80,7 @@ async fn wait(admin: &Admin, watch: Duration) {
 async fn add_moves(admin: &Admin, facts: &mut Facts) {
     let moves = match admin.list_moves().await {
         Ok(moves) => moves,
-        Err(error) => return facts.lack("which replicas move", &error),
+        Err(error) => return facts.lack("reassignments", &error),
     };
     for partition in moves.into_keys() {
         let topic = facts.topics.get_mut(&partition.topic);
@@ -90,7 +94,7 @@ async fn add_topic_settings(admin: &Admin, facts: &mut Facts) {
     let names: Vec<String> = facts.topics.keys().cloned().collect();
     let found = match admin.describe_topic_configs(&names).await {
         Ok(found) => found,
-        Err(error) => return facts.lack("the settings of topics", &error),
+        Err(error) => return facts.lack("topic settings", &error),
     };
     for (name, settings) in found {
         if let Some(topic) = facts.topics.get_mut(&name) {
@@ -165,7 +169,7 @@ async fn add_upkeep(admin: &Admin, facts: &mut Facts) {
     }
     match admin.bucket_error().await {
         Ok(why) => facts.bucket_error = why,
-        Err(error) => facts.lack("whether the bucket answers", &error),
+        Err(error) => facts.lack("the bucket", &error),
     }
 }
 
@@ -193,7 +197,7 @@ pub(crate) async fn add_delays(admin: &Admin, facts: &mut Facts) {
         let written = match admin.list_timestamps(&lagging).await {
             Ok(written) => written,
             Err(error) => {
-                facts.lack(&format!("how far group {name} is behind in time"), &error);
+                facts.lack(&format!("the time lag of group {name}"), &error);
                 continue;
             }
         };

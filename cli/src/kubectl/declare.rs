@@ -6,22 +6,22 @@ use super::program::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::output;
 
-/// Have the brokers run another image.
+/// Upgrade the brokers to another image.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Brokers are restarted one after the other. The way back is the same command with the image of before, \
-                  until the upgrade is final: a day later (spec.upgrade.finalizeAfter), or with `kubectl klamm \
-                  cluster finalize`."
+    after_help = "Brokers restart one at a time. To roll back, run this command with the previous \
+                  image before the upgrade is finalized. That happens after a day \
+                  (spec.upgrade.finalizeAfter), or with `kubectl klamm cluster finalize`."
 )]
 pub(super) struct UpgradeArgs {
-    /// The image; without one, that of the operator
+    /// Broker image [default: the operator's default image]
     image: Option<String>,
 }
 
 /// Has no broker run, or all again.
 pub(super) fn hibernate(kubectl: &Kubectl, cluster: &Value, is_so: bool) -> Result<(), Failure> {
     change(kubectl, cluster, &json!({ "hibernated": is_so }))?;
-    let told = if is_so { "hibernates: volumes stay" } else { "wakes up" };
+    let told = if is_so { "is hibernating; its volumes are kept" } else { "is resuming" };
     output::line(format_args!("{} {told}", name_of(cluster)))
 }
 
@@ -38,14 +38,14 @@ pub(super) fn upgrade(
     let image = args.image.clone().or_else(|| Some(offered?.1.to_owned()));
     let Some(image) = image else {
         return Err(Failure::new(format!(
-            "{} runs what the operator comes with",
+            "{} already runs the operator's default image",
             name_of(cluster)
         ))
-        .hint("name an image, or upgrade the operator first"));
+        .hint("specify an image, or upgrade the operator first"));
     };
     change(kubectl, cluster, &json!({ "image": image }))?;
     output::line(format_args!(
-        "{} gets {image}; `kubectl klamm status` shows how far it is",
+        "upgrading {} to {image}; follow the progress with `kubectl klamm status`",
         name_of(cluster)
     ))
 }

@@ -4,19 +4,19 @@ use clap::{Args as _, Command, FromArgMatches as _};
 
 use crate::commands::cluster::ClusterArgs;
 
-/// Have a broker give away what it leads and holds.
+/// Move leadership and replicas off a broker.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "It goes on when this command has ended; `kubectl klamm cluster undrain` ends it. Who declares fewer brokers \
-                  need not drain them."
+    after_help = "The drain continues after this command exits; cancel it with `kubectl klamm \
+                  cluster undrain`. Scaling down drains brokers automatically."
 )]
 pub(super) struct DrainArgs {
-    /// The broker's id
+    /// Broker id
     broker: u32,
-    /// Only what it leads, until it is restarted; it stays in sync
+    /// Move only leadership, until the broker restarts; its replicas stay in sync
     #[arg(long)]
     leadership: bool,
-    /// Wait until nothing is left
+    /// Wait for the drain to finish
     #[arg(long)]
     wait: bool,
 }

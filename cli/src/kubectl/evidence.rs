@@ -36,7 +36,7 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &LookArgs) -> Evi
     let mut facts = told.unwrap_or_else(|failure| {
         let at_ms = session::world().clock.wall_ms();
         let mut facts = Facts { at_ms, ..Facts::default() };
-        facts.lack("what brokers tell", &failure.message());
+        facts.lack("the brokers", &failure.message());
         facts
     });
     facts.is_kubernetes = true;
@@ -46,7 +46,7 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &LookArgs) -> Evi
             Ok((found, lack)) => {
                 resources.extend(found);
                 if let Some(failure) = lack {
-                    facts.lack(&format!("{kind} of other namespaces"), &failure.message());
+                    facts.lack(&format!("{kind} in other namespaces"), &failure.message());
                 }
             }
             Err(failure) => facts.lack(kind, &failure.message()),

@@ -10,14 +10,14 @@ use crate::args::Wait;
 use crate::failure::Failure;
 use crate::output;
 
-/// Keep a broker stopped, with its pod and its volume there.
+/// Stop a broker for maintenance, keeping its pod and volume.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Others lead what it led. It counts as away: they are restarted only as far as they can be missed as \
-                  well. One broker at a time is kept stopped."
+    after_help = "Leadership moves to other brokers. A fenced broker counts as down, which can \
+                  block restarts of the others. Only one broker can be fenced at a time."
 )]
 pub(super) struct FenceArgs {
-    /// The broker's id
+    /// Broker id
     broker: i64,
     #[command(flatten)]
     wait: Wait,
@@ -29,13 +29,15 @@ pub(super) fn fence(kubectl: &Kubectl, cluster: &Value, args: &FenceArgs) -> Res
     // A slip of the pen would be noted, and nothing would follow.
     pods_of(cluster, &[id])?;
     if let Some(other) = noted(cluster).filter(|other| *other != id.to_string()) {
-        return Err(Failure::new(format!("broker {other} is kept stopped, and only one can be"))
-            .hint("`kubectl klamm unfence` has it serve again"));
+        return Err(Failure::new(format!(
+            "broker {other} is already fenced, and only one broker can be fenced at a time"
+        ))
+        .hint("run `kubectl klamm unfence` first"));
     }
     note(kubectl, cluster, &format!("{FENCE_ANNOTATION}={id}"))?;
     if !args.wait.is_wanted {
         return output::line(format_args!(
-            "broker {id} is stopped once it can be missed, and kept so"
+            "broker {id} will stop as soon as that is safe, and stay stopped"
         ));
     }
     until(kubectl, cluster, &id.to_string(), "Fenced", &args.wait)?;
@@ -44,13 +46,13 @@ pub(super) fn fence(kubectl: &Kubectl, cluster: &Value, args: &FenceArgs) -> Res
 
 /// Takes the note away, and waits if it is to.
 pub(super) fn unfence(kubectl: &Kubectl, cluster: &Value, wait: &Wait) -> Result<(), Failure> {
-    let Some(id) = noted(cluster) else { return Err(Failure::new("no broker is kept stopped")) };
+    let Some(id) = noted(cluster) else { return Err(Failure::new("no broker is fenced")) };
     note(kubectl, cluster, &format!("{FENCE_ANNOTATION}-"))?;
     if !wait.is_wanted {
-        return output::line(format_args!("broker {id} serves again within two minutes"));
+        return output::line(format_args!("broker {id} will resume within two minutes"));
     }
     until(kubectl, cluster, id, "Ready", wait)?;
-    output::line(format_args!("broker {id} serves again"))
+    output::line(format_args!("broker {id} is running again"))
 }
 
 /// The broker that is to be kept stopped.

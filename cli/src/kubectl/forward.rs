@@ -39,7 +39,10 @@ pub(super) struct Way {
 pub(super) fn until_stopped(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     let ways = open(kubectl, cluster)?;
     let all = addresses(&ways).join(",");
-    output::note(format_args!("brokers of {} are at {all}; Ctrl-C ends it", name_of(cluster)));
+    output::note(format_args!(
+        "forwarding {all} to the brokers of {}; press Ctrl-C to stop",
+        name_of(cluster)
+    ));
     output::line(all)?;
     session::run(session::stop_asked())
 }
@@ -55,7 +58,8 @@ pub(super) fn during(
     if brokers.any(|it| it["id"] == 0 && it["state"] != "Ready" && it["state"] != "Leaving") {
         let all = addresses(&ways).join(",");
         output::note(format_args!(
-            "broker 0, where clients begin, does not serve; if nobody answers: --bootstrap {all}"
+            "broker 0, the default bootstrap server, is not ready; if the command fails, add \
+             --bootstrap {all}"
         ));
     }
     let result = work();
@@ -78,7 +82,7 @@ pub(super) fn through<T>(
             pass_over(&mut child);
             work(port)
         }
-        None => Err(Failure::new(format!("kubectl did not say which port it opened: {told}"))),
+        None => Err(Failure::new(format!("unexpected output from kubectl port-forward: {told}"))),
     };
     let _ = child.kill();
     let _ = child.wait();
@@ -96,7 +100,7 @@ pub(super) fn open(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<Way>, Failu
     let pods = pods_of(cluster);
     if pods.is_empty() {
         return Err(Failure::new(format!("Cluster {} has no brokers yet", name_of(cluster)))
-            .hint("`kubectl klamm status` shows how far it is"));
+            .hint("follow the progress with `kubectl klamm status`"));
     }
     let mut ways = Vec::new();
     let mut closed = Vec::new();
@@ -149,12 +153,14 @@ fn pods_of(cluster: &Value) -> Vec<(i64, String)> {
 impl Way {
     /// The way, and whether it is open already.
     fn open(kubectl: &Kubectl, id: i64, pod: &str) -> Result<(Self, Result<(), Failure>), Failure> {
-        let port = u16::try_from(FIRST_PORT + id)
-            .map_err(|_| Failure::new(format!("there is no port for broker {id}")))?;
+        let port = u16::try_from(FIRST_PORT + id).map_err(|_| {
+            Failure::new(format!("broker id {id} is too high to map to a local port"))
+        })?;
         let address = format!("127.0.0.1:{port}");
         TcpListener::bind(&address).map_err(|error| {
             Failure::new(format!("{address}: {error}")).hint(
-                "brokers tell clients this very address; end what uses the port, for example a `klamm up`",
+                "brokers advertise this exact address; stop the process that uses the port, for \
+                 example `klamm up`",
             )
         })?;
         let ports = format!("{port}:{POD_PORT}");
@@ -200,7 +206,9 @@ fn wait_until_open(child: &mut Child) -> Result<String, Failure> {
         let _ = stderr.read_to_string(&mut said);
     }
     let _ = child.wait();
-    Err(Failure::new(said.trim()).hint("you need the right to create pods/portforward there"))
+    Err(Failure::new(said.trim()).hint(
+        "check that the pod is running and that you have permission to create pods/portforward",
+    ))
 }
 
 /// Reads what it says from now on: a line for each connection, for which it would wait in the end.

@@ -42,7 +42,7 @@ use program::Kubectl;
 /// How kubectl finds its plugin.
 pub(crate) const NAME: &str = "kubectl-klamm";
 
-/// Clusters, topics and groups of Klamm on Kubernetes.
+/// Manage Klamm clusters, topics and groups on Kubernetes.
 #[derive(Debug, Parser)]
 #[command(
     name = "kubectl klamm",
@@ -52,19 +52,20 @@ pub(crate) const NAME: &str = "kubectl-klamm";
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = true,
-    after_help = "To have it as a kubectl command: link klamm as kubectl-klamm in a folder of your PATH."
+    after_help = "To install the plugin, create a link named kubectl-klamm to the klamm binary in \
+                  a directory on your PATH."
 )]
 pub(crate) struct Args {
-    /// The namespace of the Cluster
+    /// Namespace of the Cluster
     #[arg(short, long, global = true, value_name = "NAMESPACE")]
     namespace: Option<String>,
-    /// The kubeconfig's context
+    /// Kubeconfig context to use
     #[arg(long, global = true, value_name = "CONTEXT")]
     context: Option<String>,
-    /// The kubeconfig
+    /// Path to the kubeconfig file
     #[arg(long, global = true, value_name = "FILE")]
     kubeconfig: Option<String>,
-    /// The Cluster, if there is more than one
+    /// Name of the Cluster; required if the namespace has several
     #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
     #[command(subcommand)]
@@ -75,43 +76,43 @@ pub(crate) struct Args {
 enum Command {
     /// Show a Cluster with its brokers, topics and groups
     Status,
-    /// Show live what brokers, topics and groups do
+    /// Show live activity of brokers, topics and groups
     Top(top::TopArgs),
-    /// Say what is wrong with a Cluster, and what mends it
+    /// Diagnose a Cluster and suggest fixes
     Doctor(doctor::ExamineArgs),
-    /// Gather all that is needed to help from afar in one file
+    /// Create a support bundle
     Report(report::KubernetesReportArgs),
-    /// Open a port of this machine for each broker, until Ctrl-C
+    /// Forward a local port to each broker until Ctrl-C
     Forward,
-    /// Send records, one per line of the input
+    /// Produce records, one per input line
     Produce(produce::ProduceArgs),
-    /// Print records
+    /// Consume records and print them
     Consume(consume::ConsumeArgs),
-    /// List, describe, create, alter, grow, move and delete topics
+    /// List, describe, create, alter, reassign and delete topics
     Topic(topic::TopicArgs),
     /// List, describe, reset and delete consumer groups
     Group(group::GroupArgs),
-    /// See what is in the bucket, and whether it answers
+    /// Inspect and maintain tiered storage
     Tier(tier::TierArgs),
-    /// Have brokers restarted, each when it can be missed
+    /// Restart brokers safely, one at a time
     Restart(restart::RestartArgs),
-    /// Have a broker give away what it leads and holds
+    /// Move leadership and replicas off a broker
     Drain(drain::DrainArgs),
-    /// Give a broker an empty disk, which the others fill
+    /// Replace a broker's volume with an empty one and copy its data from other replicas
     Replace(replace::ReplaceArgs),
-    /// Take the first or the last broker away
+    /// Remove the first or last broker of a pool
     Remove(remove::RemoveArgs),
-    /// Keep a broker stopped, with its pod and its volume there
+    /// Stop a broker for maintenance, keeping its pod and volume
     Fence(fence::FenceArgs),
-    /// Have the broker serve again that is kept stopped
+    /// Resume the fenced broker
     Unfence(Wait),
-    /// Have the brokers run another image
+    /// Upgrade the brokers to another image
     Upgrade(declare::UpgradeArgs),
-    /// Have no broker run; volumes stay
+    /// Stop all brokers and keep their volumes
     Hibernate,
-    /// Have the brokers run again
+    /// Start the brokers of a hibernated Cluster
     Resume,
-    /// Look at brokers, drain, balance, and end an upgrade
+    /// Inspect, drain and balance brokers, and finalize upgrades
     Cluster(cluster::ClusterArgs),
 }
 

@@ -41,7 +41,7 @@ impl Kubectl {
             return Ok(Vec::new());
         }
         let mut list: Value = serde_json::from_slice(&said)
-            .map_err(|error| Failure::new(format!("kubectl did not answer with JSON: {error}")))?;
+            .map_err(|error| Failure::new(format!("kubectl returned invalid JSON: {error}")))?;
         Ok(match list["items"].take() {
             Value::Array(items) => items,
             _ => vec![list],
@@ -77,9 +77,9 @@ impl Kubectl {
         }
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         let hint = if said.contains("the server doesn't have a resource type") {
-            "Klamm is not installed there; the chart klamm-crds brings its resources"
+            "the Klamm CRDs are missing; install the klamm-crds chart"
         } else {
-            "`kubectl` with the same flags shows the same"
+            "this error comes from kubectl; check your context, namespace and permissions"
         };
         Err(Failure::new(said).hint(hint))
     }
@@ -100,16 +100,19 @@ impl Kubectl {
     pub(super) fn cluster(&self, name: Option<&str>) -> Result<Value, Failure> {
         if let Some(name) = name {
             let found = self.get(&["clusters.klamm.io", name])?;
-            return found.into_iter().next().ok_or_else(|| Failure::new("kubectl gave nothing"));
+            return found
+                .into_iter()
+                .next()
+                .ok_or_else(|| Failure::new("kubectl returned no Cluster"));
         }
         let mut all = self.get(&["clusters.klamm.io"])?;
         let names: Vec<String> = all.iter().map(name_of).collect();
         match all.len() {
             0 => Err(Failure::new("there is no Cluster in this namespace")
-                .hint("--namespace names another")),
+                .hint("select another namespace with --namespace")),
             1 => Ok(all.remove(0)),
             _ => Err(Failure::usage(format!("there are several Clusters: {}", names.join(", ")))
-                .hint("--cluster names one of them")),
+                .hint("select one with --cluster")),
         }
     }
 
@@ -150,7 +153,7 @@ pub(super) fn text(value: &Value) -> &str {
 
 fn absent(error: &std::io::Error) -> Failure {
     Failure::new(format!("cannot run kubectl: {error}"))
-        .hint("it must be in the PATH; `klamm` itself works with --bootstrap alone")
+        .hint("add kubectl to your PATH, or use `klamm` with --bootstrap")
 }
 
 #[cfg(test)]

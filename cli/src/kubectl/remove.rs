@@ -12,20 +12,19 @@ use super::program::{Kubectl, name_of};
 use crate::failure::Failure;
 use crate::output;
 
-/// Take the first or the last broker away.
+/// Remove the first or last broker of a pool.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "The broker gives away what it holds, is stopped then, and forgotten. Until that is done, it stays if \
-                  as many are declared as before."
-)]
+#[command(after_help = "The broker is drained, stopped and unregistered. To cancel before that \
+                  finishes, restore the previous number of replicas in the Cluster.")]
 pub(super) struct RemoveArgs {
-    /// The broker's id
+    /// Broker id
     broker: i32,
 }
 
 /// Declares it.
 pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Result<(), Failure> {
-    let unknown = |error| Failure::new(format!("this klamm does not know such a Cluster: {error}"));
+    let unknown =
+        |error| Failure::new(format!("this version of klamm cannot parse the Cluster: {error}"));
     let declared: Cluster = serde_json::from_value(cluster.clone()).map_err(unknown)?;
     let (path, left) = without(&declared.spec, args.broker)?;
     let generation = &cluster["metadata"]["generation"];
@@ -41,7 +40,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RemoveArgs) -> Resu
     let (name, patch) = (name_of(cluster), Value::from(patch).to_string());
     kubectl.run(&["patch", "clusters.klamm.io", &name, "--type=json", "-p", &patch])?;
     output::line(format_args!(
-        "broker {} gives away what it holds, and goes then; `kubectl klamm status` shows how far it is",
+        "broker {} will be drained and removed; follow the progress with `kubectl klamm status`",
         args.broker
     ))
 }
@@ -58,22 +57,24 @@ fn without(spec: &ClusterSpec, id: i32) -> Result<(String, Range<i32>), Failure>
     let found = pools.into_iter().find(|(_, first_id, pods)| pods.contains(&(id - first_id)));
     let Some((path, first_id, pods)) = found else {
         return Err(Failure::new(format!("no broker {id} is declared"))
-            .hint("`kubectl klamm status` shows those that there are"));
+            .hint("list the brokers with `kubectl klamm status`"));
     };
     let (first, last) = (first_id + pods.start, first_id + pods.end - 1);
     if first == last {
-        return Err(Failure::new(format!("broker {id} is the only one"))
-            .hint("take its pool out of nodePools, or delete the Cluster"));
+        return Err(Failure::new(format!("broker {id} is the only one in its pool"))
+            .hint("remove its pool from nodePools, or delete the Cluster"));
     }
     if id == last {
         Ok((path, pods.start..pods.end - 1))
     } else if id == first {
         Ok((path, pods.start + 1..pods.end))
     } else {
-        let told = format!("broker {id} is in the middle: only {first} and {last} can go");
+        let told = format!(
+            "broker {id} is in the middle of its pool: only {first} and {last} can be removed"
+        );
         Err(Failure::new(told).hint(format!(
-            "`kubectl klamm replace {id}` gives it an empty disk; to be without it for good, make another pool and \
-             take this one away"
+            "`kubectl klamm replace {id}` gives it an empty disk; to remove it permanently, add a \
+             new pool and remove this one"
         )))
     }
 }
@@ -112,7 +113,7 @@ mod tests {
 
     #[test]
     fn whoever_cannot_go_is_told_what_to_do_instead() {
-        for (id, why) in [(1, "only 0 and 2 can go"), (3, "no broker 3 is declared")] {
+        for (id, why) in [(1, "only 0 and 2 can be removed"), (3, "no broker 3 is declared")] {
             let told = told(json!({ "replicas": 3 }), id);
             assert!(told.contains(why) && told.contains("\nhint: "), "{told}");
         }

@@ -20,16 +20,16 @@ use crate::{output, session};
 /// How long nobody else is taken away, until the broker itself asks for it.
 const LEASE: Duration = Duration::from_secs(180);
 
-/// Give a broker an empty disk, which the others fill.
+/// Replace a broker's volume with an empty one and copy its data from other replicas.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Nothing is deleted if records are on no other disk, or if the others cannot do without this broker \
-                  now. It goes on when this command has ended."
+    after_help = "The command refuses if the broker has the only copy of any records, or cannot \
+                  be stopped safely now. Replication continues after this command exits."
 )]
 pub(super) struct ReplaceArgs {
-    /// The broker's id
+    /// Broker id
     broker: i32,
-    /// Also if records are on no other disk: they are lost
+    /// Proceed even if this broker has the only copy of some records, which are then lost
     #[arg(long)]
     accept_data_loss: bool,
     #[command(flatten)]
@@ -59,7 +59,8 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
     }
     if !args.wait.is_wanted {
         return output::line(format_args!(
-            "broker {id} gets an empty disk; `kubectl klamm cluster brokers` shows how far it is filled"
+            "replacing the disk of broker {id}; follow the progress with `kubectl klamm cluster \
+             brokers`"
         ));
     }
     let (epoch, replicas, was_voter) =
@@ -75,7 +76,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
             u64::try_from(behind).unwrap_or(0)
         }))
     })?;
-    output::line(format_args!("broker {id} has all that it holds on another disk"))
+    output::line(format_args!("broker {id} is in sync on its new disk"))
 }
 
 /// How the broker stands; refused if something would be lost with its disk.
@@ -92,19 +93,21 @@ async fn check(connect: &Connect, args: &ReplaceArgs) -> Result<Option<BrokerSta
 /// Refuses what a restart would not take, since that keeps the disk.
 fn may_lose_disk(id: i32, is_accepted: bool, verdict: &RestartVerdict) -> Result<(), Failure> {
     if verdict.harms.iter().any(|harm| harm.kind == HarmKind::Quorum) {
-        let told = format!("without the disk of broker {id} no majority knows the metadata");
+        let told =
+            format!("the metadata quorum would lose its majority without the disk of broker {id}");
         return Err(Failure::new(told).hint(
-            "wait until all brokers are up; of fewer than three brokers one votes alone, and its disk is the cluster",
+            "wait until all brokers are up; a cluster with fewer than three brokers has a single \
+             voter, whose disk cannot be replaced",
         ));
     }
     let lost = verdict.harms.iter().filter(|harm| harm.kind == HarmKind::DataLoss);
     let lost: Vec<_> = lost.flat_map(|harm| &harm.partitions).collect();
     match lost.first() {
         Some(first) if !is_accepted => {
-            let (count, what) = (lost.len(), "partitions of which nobody else has all records");
-            Err(Failure::new(format!("broker {id} has {count} {what}, as {first}")).hint(format!(
-                "wait until the others are in sync, or have them copy it: `kubectl klamm drain {id} --wait`; if the \
-                 disk is broken, --accept-data-loss gives up what is on it"
+            let (count, what) = (lost.len(), "partitions with no other complete replica");
+            Err(Failure::new(format!("broker {id} has {count} {what}, such as {first}")).hint(format!(
+                "wait until the other replicas are in sync, or move the data with `kubectl klamm \
+                 drain {id} --wait`; if the disk has failed, --accept-data-loss discards its data"
             )))
         }
         Some(_) | None => Ok(()),

@@ -25,15 +25,16 @@ const LOG_BYTES_MAX: usize = 8 << 20;
 /// How the operator's pods are found.
 const OPERATOR: &str = "app.kubernetes.io/name=klamm,app.kubernetes.io/component=operator";
 
-/// Gather all that is needed to help from afar in one file.
+/// Create a support bundle.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "It has the resources, pods, volumes and Events of the Cluster, the logs of brokers and operator, \
-                  their metrics, the metadata, and what `kubectl klamm doctor` says; README.txt lists it. \
-                  Secrets and records are not read, and what may be a secret is hidden."
+    after_help = "The bundle contains the Cluster's resources, pods, volumes and Events, the logs \
+                  and metrics of brokers and operator, metadata, and the findings of `kubectl \
+                  klamm doctor`, listed in its README.txt. Secrets and records are not read, and \
+                  values that look like secrets are redacted."
 )]
 pub(super) struct KubernetesReportArgs {
-    /// The namespace of the operator
+    /// Namespace of the operator
     #[arg(long, value_name = "NAMESPACE", default_value = "klamm-system")]
     operator_namespace: String,
     #[command(flatten)]
@@ -70,8 +71,8 @@ pub(super) fn run(
     match kubectl.get(&["pods", "-l", OPERATOR]) {
         Ok(operators) => {
             if operators.is_empty() {
-                let why = format!("no pod of it is in namespace {}", args.operator_namespace);
-                bundle.lack("the operator", &format!("{why}; --operator-namespace names another"));
+                let why = format!("no operator pod in namespace {}", args.operator_namespace);
+                bundle.lack("the operator", &format!("{why}; set --operator-namespace"));
             }
             bundle.json("operator/pods.json", &operators)?;
             for name in operators.iter().map(name_of) {
@@ -130,14 +131,14 @@ fn newest(log: &str) -> &str {
 
 /// Since when each broker runs, and how the one before it ended: what the last rolls have left.
 fn rolls(pods: &[Value]) -> String {
-    let mut table = Table::new(&["POD", "NODE", "STARTED", "RESTARTS", "ENDED BEFORE"]);
+    let mut table = Table::new(&["POD", "NODE", "STARTED", "RESTARTS", "LAST TERMINATION"]);
     for pod in pods {
         for container in pod["status"]["containerStatuses"].as_array().into_iter().flatten() {
             let ended = &container["lastState"]["terminated"];
             let why = match ended.is_null() {
                 true => "-".to_owned(),
                 false => format!(
-                    "{} with {} at {}",
+                    "{} with exit code {} at {}",
                     text(&ended["reason"]),
                     ended["exitCode"],
                     text(&ended["finishedAt"])

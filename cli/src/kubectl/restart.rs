@@ -11,14 +11,15 @@ use crate::output;
 /// What the operator looks for on a pod.
 const MARK: &str = "klamm.io/restart=asked";
 
-/// Have brokers restarted, each when it can be missed.
+/// Restart brokers safely, one at a time.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The operator takes one after the other, the active controller last, and waits until each is in sync \
-                  again. It goes on when this command has ended."
+    after_help = "The operator restarts one broker at a time, the active controller last, and \
+                  waits until each is back in sync. The restart continues after this command \
+                  exits."
 )]
 pub(super) struct RestartArgs {
-    /// The ids of the brokers; without any: all
+    /// Broker ids [default: all]
     brokers: Vec<i64>,
     #[command(flatten)]
     wait: Wait,
@@ -56,8 +57,12 @@ pub(super) fn pods_of(cluster: &Value, wanted: &[i64]) -> Result<Vec<String>, Fa
     if wanted.is_empty() {
         return Err(Failure::new(format!("Cluster {} has no brokers yet", name_of(cluster))));
     }
-    let known =
-        || format!("there are {}", all.iter().map(i64::to_string).collect::<Vec<_>>().join(", "));
+    let known = || {
+        format!(
+            "the broker ids are {}",
+            all.iter().map(i64::to_string).collect::<Vec<_>>().join(", ")
+        )
+    };
     let named = |id: &i64| {
         pod(*id).ok_or_else(|| Failure::new(format!("there is no broker {id}")).hint(known()))
     };

@@ -36,7 +36,7 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
     brokers.print()?;
     for (kind, head) in [("topics.klamm.io", "TOPIC"), ("consumergroups.klamm.io", "GROUP")] {
         let (all, lack) = kubectl.naming(cluster, kind)?;
-        let mut table = Table::new(&[head, "READY", "WHY"]);
+        let mut table = Table::new(&[head, "READY", "MESSAGE"]);
         for resource in &all {
             let (reason, message) = ready(resource);
             let name = match &resource["metadata"]["namespace"] {
@@ -67,6 +67,6 @@ fn ready(resource: &Value) -> (String, String) {
         Some(it) => {
             (text(&it["reason"]).to_owned(), text(&lost.unwrap_or(it)["message"]).to_owned())
         }
-        None => ("unknown".to_owned(), "the operator has not looked at it yet".to_owned()),
+        None => ("unknown".to_owned(), "not reconciled yet".to_owned()),
     }
 }

@@ -33,8 +33,11 @@ impl Wait {
             }
             if begun.elapsed() > self.within {
                 bar.finish_and_clear();
-                let told = format!("{left} {of_what} are left after {:?}", self.within);
-                let hint = "`kubectl klamm status` shows what is being waited for";
+                let told = format!(
+                    "{left} {of_what} remaining when the wait timed out after {:?}",
+                    self.within
+                );
+                let hint = "`kubectl klamm status` shows what is blocking progress";
                 return Err(Failure::new(told).hint(hint));
             }
             std::thread::sleep(LOOK_EVERY);

@@ -53,8 +53,8 @@ struct Answer {
 pub(crate) async fn ask(dir: &Path, action: Action, broker: i32) -> Result<(), Failure> {
     let path = socket_path(dir).map_err(Failure::new)?;
     let nobody = |error: io::Error| {
-        Failure::new(format!("no `klamm up` answers on {}: {error}", path.display()))
-            .hint("start it, or name its folder with --data-dir; only its own user may ask")
+        Failure::new(format!("cannot reach `klamm up` at {}: {error}", path.display()))
+            .hint("start it or set --data-dir, and run this command as the same user")
     };
     let mut stream = UnixStream::connect(&path).await.map_err(nobody)?;
     let question = Question { action, broker };
@@ -154,7 +154,7 @@ impl Control {
                 Err(error) => Err(error),
             };
             if let Err(error) = answered {
-                tracing::debug!(%error, "a question was not answered");
+                tracing::debug!(%error, "control request failed");
                 world.clock.sleep(LOOK_EVERY).await;
             }
         }

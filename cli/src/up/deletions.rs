@@ -44,13 +44,13 @@ pub(super) fn take(disk: &dyn Disk, dir: &Path) -> Vec<Key> {
         Ok(bytes) => bytes,
         Err(error) => {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(%error, "cannot read what is to be deleted");
+                tracing::warn!(%error, "cannot read the deletion request");
             }
             return Vec::new();
         }
     };
     if let Err(error) = disk.remove_file(&path(dir)) {
-        tracing::warn!(%error, "cannot take what is to be deleted");
+        tracing::warn!(%error, "cannot remove the deletion request");
         return Vec::new();
     }
     let asked: Vec<Asked> = serde_json::from_slice(&bytes).unwrap_or_default();

@@ -41,29 +41,31 @@ use view::View;
 /// How often files are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Run a whole system on this machine, from YAML files if there are any.
+/// Run a local cluster, optionally from YAML manifests.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Without --file: one broker, cluster \"local\". Data stays in the data \
-                        directory and is there again at the next start. Ctrl-C stops cleanly. \
-                        Unlike `klamm broker`, a group's first member gets its partitions at once \
-                        (group.initial.rebalance.delay.ms=0, unless the Cluster says otherwise).")]
+#[command(after_help = "Without --file, this runs one broker in a cluster named \"local\". Data \
+                        persists in the data directory. Ctrl-C shuts down gracefully. A manifest \
+                        may be up to 16 MiB; if a resource is declared twice, the last \
+                        declaration is used. Unlike in `klamm broker`, \
+                        group.initial.rebalance.delay.ms defaults to 0, so a group's first member \
+                        gets its partitions immediately.")]
 pub(crate) struct UpArgs {
-    /// YAML files with Clusters, Topics and ConsumerGroups; may be repeated, and is watched
+    /// Manifest file or directory to apply and watch, or - for standard input; may be repeated
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Vec<PathBuf>,
-    /// Where data is kept [default: .klamm/CLUSTER]
+    /// Data directory [default: .klamm/CLUSTER]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Where clients connect; further brokers listen on the ports that follow
+    /// Address for clients; additional brokers use the following ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
     pub(crate) listen: String,
-    /// What clients are told to connect to, if it differs: for clients in containers
+    /// Address to advertise if it differs from --listen, for example for clients in containers
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
-    /// Where metrics and probes are served, further brokers' on the ports that follow; "off" for nowhere
+    /// Address for metrics and probes, or "off"; additional brokers use the following ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644")]
     pub(crate) http: String,
-    /// A broker setting, which wins over the files; may be repeated
+    /// Override a broker setting; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
 }

@@ -107,11 +107,9 @@ impl Laptop {
         let clusters: Vec<_> = declared.keys().filter(|key| key.kind == Kind::Cluster).collect();
         if let [first, second, ..] = clusters.as_slice() {
             return Err(Failure::new(format!(
-                "{first} and {second}: one `klamm up` runs one Cluster"
+                "both {first} and {second} are declared, but `klamm up` runs only one Cluster"
             ))
-            .hint(
-                "start another one for the second, with its own --listen, --http and --data-dir",
-            ));
+            .hint("run a second `klamm up` with its own --listen, --http and --data-dir"));
         }
         let Some(cluster) = clusters.first() else {
             return Err(Failure::new("no file declares a Cluster")
@@ -142,7 +140,8 @@ impl Laptop {
                 let failure = Failure::new(why);
                 Err(if why.contains("cannot listen") && why.contains("in use") {
                     failure.hint(
-                        "another process uses the port: choose others with --listen and --http",
+                        "another process is using the port; choose other ports with --listen and \
+                         --http",
                     )
                 } else {
                     failure
@@ -204,8 +203,8 @@ impl Laptop {
     pub(super) async fn stop(&self) -> Result<(), Failure> {
         let running = self.state.borrow_mut().local.as_mut().map(Local::take_running);
         stop_all(running.unwrap_or_default()).await.map_err(|error| {
-            Failure::new(format!("stopped, but not cleanly: {error}"))
-                .hint("nothing is lost; the next start checks the logs and takes longer")
+            Failure::new(format!("unclean shutdown: {error}"))
+                .hint("the next start runs log recovery and takes longer")
         })
     }
 
@@ -215,8 +214,8 @@ impl Laptop {
         problems.extend(state.resources.refused());
         let local = state.local.as_ref();
         let failed = local.iter().flat_map(|local| &local.seats).filter_map(|(id, seat)| {
-            let hint = format!("`klamm cluster start {id}` starts it again");
-            Some(format!("broker {id} has ended: {}; hint: {hint}", seat.failure()?))
+            let hint = format!("restart it with `klamm cluster start {id}`");
+            Some(format!("broker {id} failed: {}; hint: {hint}", seat.failure()?))
         });
         problems.extend(failed);
         Shown {
@@ -240,7 +239,8 @@ impl Laptop {
         wanted: &Brokers,
     ) -> Result<BTreeMap<i32, Seat>, BrokerFailure> {
         if wanted.count > 1 && !self.command_line.has_ports() {
-            let why = "several brokers need ports that follow each other; hint: --listen HOST:PORT";
+            let why =
+                "multiple brokers need consecutive ports; hint: give --listen a port other than 0";
             return Err(BrokerFailure::Down(why.to_owned()));
         }
         let cluster_id = match &wanted.former {
@@ -307,7 +307,7 @@ impl Laptop {
             (failed, why.map(str::to_owned))
         };
         futures_util::future::join_all(failed.into_iter().map(Here::kill)).await;
-        let hint = "give it room, or another --data-dir, and start it again";
+        let hint = "free disk space or choose another --data-dir, then start again";
         why.map_or(Ok(()), |why| Err(Failure::new(why).or_hint(hint)))
     }
 
@@ -320,7 +320,7 @@ impl Laptop {
     pub(super) async fn start_broker(&self, id: i32) -> Result<(), String> {
         let settings =
             match self.with_seat(id, |seat| (seat.here().is_some(), seat.settings().clone()))? {
-                (true, _) => return Err(format!("broker {id} runs already")),
+                (true, _) => return Err(format!("broker {id} is already running")),
                 (false, settings) => settings,
             };
         let here = Here::start(&self.world, settings).await.map_err(|error| error.to_string())?;
@@ -328,8 +328,9 @@ impl Laptop {
     }
 
     fn take_broker(&self, id: i32) -> Result<Here, String> {
-        let away =
-            || format!("broker {id} does not run; hint: `klamm cluster start {id}` starts it");
+        let away = || {
+            format!("broker {id} is not running; hint: start it with `klamm cluster start {id}`")
+        };
         self.with_seat(id, Seat::take)?.ok_or_else(away)
     }
 
@@ -457,7 +458,10 @@ impl Laptop {
         if let Some(local) = &self.state.borrow().local
             && local.cluster != *cluster
         {
-            let message = format!("{} runs here; one `klamm up` runs one", local.cluster);
+            let message = format!(
+                "{} is already running, and `klamm up` runs only one Cluster",
+                local.cluster
+            );
             return Err(PlatformError::Failed(message));
         }
         if self.runs(wanted) {
@@ -473,7 +477,7 @@ impl Laptop {
         let running = self.state.borrow_mut().local.as_mut().map(Local::take_running);
         let running = running.unwrap_or_default();
         if !running.is_empty() {
-            tracing::info!("restarting the brokers with other settings");
+            tracing::info!("restarting the brokers to apply new settings");
             stop_all(running).await.map_err(|error| PlatformError::Failed(error.to_string()))?;
         }
         let started = self.start(&dir, wanted).await;
@@ -569,7 +573,7 @@ impl Platform for Laptop {
         let local = state.local.as_ref().filter(|local| local.cluster == *cluster);
         match local.and_then(|local| local.client.clone()) {
             Some(client) => Ok(Rc::new(client)),
-            None => Err(AdminError::Unreachable("no broker runs".to_owned())),
+            None => Err(AdminError::Unreachable("no broker is running".to_owned())),
         }
     }
 

@@ -62,7 +62,8 @@ impl Resources {
         self.deleted.retain(|key, old| declared.get(key).is_some_and(|new| new.same_spec(old)));
         for (key, new) in declared {
             if self.deleted.contains_key(&key) {
-                let why = "it was deleted; change its document to have it again, or take it out";
+                let why = "deleted by `klamm delete`; edit its document to recreate it, or remove the \
+                     document";
                 self.refused.insert(key, why.to_owned());
                 continue;
             }

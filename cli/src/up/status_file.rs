@@ -92,8 +92,9 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<StatusFile>, Fa
         }
     };
     let stored: Stored = serde_json::from_slice(&bytes).map_err(|error| {
-        Failure::new(format!("{} is damaged: {error}", path.display()))
-            .hint("delete it: it is written anew, and only the history of the conditions is lost")
+        Failure::new(format!("{} is damaged: {error}", path.display())).hint(
+            "delete the file; it is recreated, and only the history of the conditions is lost",
+        )
     })?;
     let resources = |all: Vec<Value>| all.into_iter().filter_map(from_value).collect();
     Ok(Some(StatusFile {
@@ -110,11 +111,11 @@ pub(crate) fn find(disk: &dyn Disk, dir: Option<&Path>) -> Result<Vec<StatusFile
     if let Some(dir) = dir {
         let file = read(disk, dir)?.ok_or_else(|| {
             Failure::new(format!("there is no {NAME} in {}", dir.display()))
-                .hint("--data-dir names the directory of a `klamm up`")
+                .hint("set --data-dir to the data directory of `klamm up`")
         })?;
         if !is_running(disk, dir) {
             crate::output::note(format_args!(
-                "no `klamm up` runs on {}: this is what the last one wrote",
+                "`klamm up` is not running in {}; showing the last saved status",
                 dir.display()
             ));
         }
@@ -144,10 +145,12 @@ pub(crate) fn only_running(disk: &dyn Disk) -> Result<PathBuf, Failure> {
     let mut running = running(disk)?;
     match (running.pop(), running.len()) {
         (Some(dir), 0) => Ok(dir),
-        (None, _) => Err(Failure::new("no `klamm up` runs in this folder")
-            .hint("start one, or name its folder with --data-dir")),
-        (Some(_), _) => Err(Failure::new("several `klamm up` run in this folder")
-            .hint("name the folder of one with --data-dir, such as .klamm/local")),
+        (None, _) => Err(Failure::new("`klamm up` is not running in this directory")
+            .hint("start it, or set --data-dir")),
+        (Some(_), _) => {
+            Err(Failure::new("several instances of `klamm up` are running in this directory")
+                .hint("select one with --data-dir, such as .klamm/local"))
+        }
     }
 }
 

@@ -130,7 +130,7 @@ fn lines(shown: &Shown, figures: &Figures, up_for: Duration) -> Vec<Line> {
         lines.extend(events.map(|(at, event)| Line::from(event_line(*at, event))));
     }
     lines.push(Line::from(String::new()));
-    lines.push(Line::from("Ctrl-C stops; the data stays".to_owned()));
+    lines.push(Line::from("Press Ctrl-C to stop; the data is kept".to_owned()));
     lines
 }
 
@@ -179,7 +179,7 @@ fn groups(shown: &Shown, figures: &Figures) -> Table {
 /// The condition `Ready`, or that no file declares it.
 fn state(shown: &Shown, resource: &Resource) -> (String, String, String) {
     if shown.unmanaged.contains(&resource.key()) {
-        return (String::new(), "unmanaged".to_owned(), "in no file: left alone".to_owned());
+        return (String::new(), "unmanaged".to_owned(), "not declared in any file".to_owned());
     }
     status_file::ready(resource)
 }

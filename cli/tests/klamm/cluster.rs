@@ -91,7 +91,7 @@ pub(crate) fn read_all(shell: &impl Shell) -> usize {
 fn a_broker_is_drained_under_load_and_a_second_lease_is_refused() {
     let up = with_orders(2);
     let orders = Orders::begin(&up);
-    assert!(up.ok("cluster restart-check 3").contains("nothing would be missing"));
+    assert!(up.ok("cluster restart-check 3").contains("safe to restart"));
     up.ok("cluster lease acquire 3 --holder first");
     let second = up.run("cluster lease acquire 2 --holder second");
     assert_eq!(second.code, 1, "{second:?}");
@@ -118,14 +118,14 @@ fn brokers_are_killed_stopped_and_started_under_load() {
     let orders = Orders::begin(&up);
     for (action, id) in [("kill", 1), ("stop", 2)] {
         up.ok(&format!("cluster {action} {id}"));
-        assert!(up.run(&format!("cluster {action} {id}")).err.contains("does not run"));
+        assert!(up.run(&format!("cluster {action} {id}")).err.contains("is not running"));
         eventually("it is missed", || broker(&up, id, "state") == "down");
         let check = up.run("cluster restart-check 3");
         assert_eq!(check.code, 1, "{check:?}");
         up.ok(&format!("cluster start {id}"));
         eventually("it is back and in sync", || all_in_sync(&up));
     }
-    assert!(up.run("cluster start 1").err.contains("runs already"));
+    assert!(up.run("cluster start 1").err.contains("is already running"));
     assert!(up.run("cluster kill 9").err.contains("there is no broker 9"));
     assert_eq!(orders.end(), read_all(&up));
     assert_eq!(json(&up, "cluster status -o json")["brokersUp"], 3);
@@ -147,7 +147,7 @@ fn replicas_are_added_moved_and_taken_away_under_load() {
     let first = &said["partitions"][0];
     assert_eq!((&first["leader"], &first["replicas"]), (&Value::from(3), &Value::from([3, 1])));
     assert_eq!(said["partitions"][1]["replicas"].as_array().map(Vec::len), Some(3));
-    assert!(up.ok("topic reassign orders --cancel").contains("nothing of orders moves"));
+    assert!(up.ok("topic reassign orders --cancel").contains("no reassignment of orders"));
     assert_eq!(orders.end(), read_all(&up));
 }
 
@@ -165,7 +165,7 @@ fn brokers_get_equal_shares_under_load_once_the_plan_is_applied() {
     assert!(moves.is_some_and(|moves| moves > 1), "{plan}");
     assert!(third(&plan).is_some_and(|it| it[0].as_i64() < it[1].as_i64()), "{plan}");
     let text = up.ok("cluster balance");
-    assert!(text.contains("HOLDS") && text.contains("replica   orders-"), "{text}");
+    assert!(text.contains("REPLICAS") && text.contains("replica   orders-"), "{text}");
     let applied = up.run("cluster balance --apply --within 60s");
     assert_eq!((applied.code, applied.err.contains("balanced")), (0, true), "{applied:?}");
     let plan = json(&up, "cluster balance -o json");
@@ -175,7 +175,7 @@ fn brokers_get_equal_shares_under_load_once_the_plan_is_applied() {
     up.ok("topic reassign orders --to 1,2 -p 0 --wait --within 60s");
     up.ok("cluster balance --stop");
     let held = up.ok("cluster balance");
-    assert!(held.contains("nothing begins now: first holds the disruption lease"), "{held}");
+    assert!(held.contains("balancing is paused: first holds the disruption lease"), "{held}");
     assert_eq!(orders.end(), read_all(&up));
 }
 
@@ -215,7 +215,7 @@ fn a_drain_that_cannot_end_says_why() {
     let stuck = up.run("cluster drain 2 --wait --within 3s");
     assert_eq!(stuck.code, 1, "{stuck:?}");
     assert!(
-        stuck.err.contains("6 partitions are left: no other broker can accept the replica"),
+        stuck.err.contains("6 partitions remaining: no other broker can accept the replica"),
         "{stuck:?}"
     );
     up.ok("cluster undrain 2");
@@ -226,5 +226,5 @@ fn a_drain_that_cannot_end_says_why() {
     let unknown = up.run("cluster drain 9");
     assert!(unknown.err.contains("BROKER_ID_NOT_REGISTERED") && unknown.err.contains("hint: "));
     let status = up.ok("cluster status");
-    assert!(status.contains("3 of 3 up") && status.contains("nobody has it"), "{status}");
+    assert!(status.contains("3 of 3 up") && status.contains("not held"), "{status}");
 }

@@ -163,7 +163,7 @@ fn topics_are_listed_described_changed_and_deleted() {
     up.ok("topic alter t --unset retention.ms");
     assert!(!up.ok("topic describe t").contains("retention.ms"));
     up.ok_with("produce t -p 0", "a\nb\nc\n");
-    assert!(up.ok("topic trim t -p 0 --before 2").contains("begins at 2"));
+    assert!(up.ok("topic trim t -p 0 --before 2").contains("starts at offset 2"));
     assert_eq!(up.ok("consume t -p 0 -e"), "c\n");
     up.ok("topic delete t");
     assert_eq!(up.ok("topic list").lines().count(), 1);
@@ -177,7 +177,7 @@ fn a_mistake_is_said_with_a_hint_and_its_exit_code() {
     assert!(unknown.err.contains("hint: did you mean retention.ms?"), "{unknown:?}");
     let missing = up.run("consume nothing");
     assert_eq!(missing.code, 1);
-    assert!(missing.err.starts_with("error: there is no topic nothing\nhint: "), "{missing:?}");
+    assert!(missing.err.starts_with("error: topic nothing does not exist\nhint: "), "{missing:?}");
     let nobody =
         klamm(up.dir.path()).args(["topic", "list", "-b", "127.0.0.1:1"]).output().unwrap();
     assert_eq!(nobody.status.code(), Some(1));

@@ -31,7 +31,7 @@ fn a_cluster_whose_majority_has_lost_its_disks_goes_on_from_the_one_that_is_left
     let asked = all.run(&recover);
     assert_eq!(asked.code, 1, "{asked:?}");
     assert!(asked.err.contains("nothing was changed\nhint: "), "{asked:?}");
-    assert!(asked.out.contains("6, all of them whole here"), "{asked:?}");
+    assert!(asked.out.contains("6, all complete on this broker"), "{asked:?}");
     let found = json(&all, &format!("{recover} --accept-data-loss -o json"));
     assert_eq!((&found["broker"], &found["recoveries"]), (&1.into(), &0.into()));
     assert_eq!(found["voters"], serde_json::json!([1, 2, 3]));
@@ -130,10 +130,10 @@ fn a_level_is_finalized_and_lowered_again() {
     );
     let done = up.ok("cluster finalize");
     assert!(done.contains("went from level 1 to 3"), "{done}");
-    assert!(up.ok("cluster finalize").contains("at level 3 already"));
+    assert!(up.ok("cluster finalize").contains("already finalized at level 3"));
     let unknown = up.run("cluster finalize --feature group.version");
     assert!(
-        unknown.code == 1 && unknown.err.contains("hint: `klamm cluster features`"),
+        unknown.code == 1 && unknown.err.contains("with `klamm cluster features`"),
         "{unknown:?}"
     );
 }
@@ -142,11 +142,11 @@ fn a_level_is_finalized_and_lowered_again() {
 fn settings_are_checked_before_they_are_set() {
     let up = Up::with(ONE);
     let good = "cluster validate-config topic -c retention.ms=5 -c cleanup.policy=compact";
-    assert_eq!(up.ok(good).trim(), "nothing is wrong with them");
+    assert_eq!(up.ok(good).trim(), "the settings are valid");
     let bad = up.run("cluster validate-config topic -c retension.ms=5 -c segment.bytes=few");
     assert_eq!(bad.code, 1, "{bad:?}");
     assert!(bad.out.contains("did you mean retention.ms?"), "{bad:?}");
-    assert!(bad.err.contains("2 of 2 settings cannot be set"), "{bad:?}");
+    assert!(bad.err.contains("2 of 2 settings are invalid"), "{bad:?}");
     let of_broker = up.run("cluster validate-config broker -c num.partitions=0 -o json");
     assert!(of_broker.code == 1 && of_broker.out.contains("\"key\": \"num.partitions\""));
     crate::process::write(&up.dir.path().join("t.properties"), "retention.ms = 7\n");

@@ -40,7 +40,7 @@ fn top_shows_what_comes_and_who_is_behind() {
     assert_eq!(group["recordsOutPerSecond"], 0.0, "it has read, and reads no more");
     // Without a terminal all is written once, and that is the end.
     let text = up.ok("top --every 100ms");
-    let heads = ["1 of 1 brokers up", "BROKER", "TOPIC", "GROUP", "orders-0 nobody"];
+    let heads = ["1 of 1 brokers up", "BROKER", "TOPIC", "GROUP", "orders-0 (none)"];
     assert!(heads.iter().all(|head| text.contains(head)), "{text}");
 }
 

@@ -44,7 +44,7 @@ fn what_vanishes_or_breaks_changes_nothing() {
     write(&up.file(), "{");
     up.wait_for("warning: ");
     write(&up.file(), "");
-    eventually("it is unmanaged", || up.ok("get topics").contains("left alone"));
+    eventually("it is unmanaged", || up.ok("get topics").contains("unmanaged"));
     assert_eq!(up.ok("consume orders -e"), "kept\n");
     write(&up.file(), &yaml(&[("orders", 2)], ""));
     up.wait_for("warning: Topic default/orders");
@@ -59,7 +59,8 @@ fn drift_is_corrected_and_get_shows_conditions() {
     );
     up.wait_for("Topic default/orders Created");
     up.ok("topic alter orders -c retention.ms=5");
-    eventually("the drift is gone", || up.ok("topic describe orders").contains("3600000"));
+    up.wait_for("Topic default/orders DriftCorrected");
+    assert!(up.ok("topic describe orders").contains("3600000"));
     let shown = up.ok("get");
     assert!(shown.contains("CLUSTER") && shown.contains("DriftCorrected"), "{shown}");
     assert!(up.ok("get topics orders -o json").contains("\"topicId\""));
@@ -110,7 +111,7 @@ fn a_cluster_that_is_deleted_takes_the_topics_of_its_file_with_it() {
     for key in ["Topic default/orders", "Topic default/other", "Cluster default/demo"] {
         assert!(said.contains(&format!("deleted {key}\n")), "{said}");
     }
-    assert!(up.run("delete -f orders.yaml").err.contains("no `klamm up` runs"));
+    assert!(up.run("delete -f orders.yaml").err.contains("`klamm up` is not running"));
     let up = up.restart();
     assert_eq!(up.ok("topic list").lines().count(), 1, "there is a heading, and nothing else");
 }
@@ -124,7 +125,7 @@ fn what_up_does_not_have_is_not_said_to_be_deleted() {
     write(&up.dir.path().join("by-hand.yaml"), topic);
     let said = up.run("delete -f by-hand.yaml");
     assert_eq!((said.code, said.out.as_str()), (1, ""), "{said:?}");
-    assert!(said.err.contains("has no Topic default/by-hand\nhint: "), "{said:?}");
+    assert!(said.err.contains("does not manage Topic default/by-hand\nhint: "), "{said:?}");
     assert_eq!(partitions(&up, "by-hand"), 1);
 }
 

@@ -87,7 +87,7 @@ impl Connection {
             biased;
             stream = world.net.connect(host, port) => stream.map_err(|e| unreachable(e.to_string()))?,
             () = world.clock.sleep(CONNECT_TIMEOUT) => {
-                return Err(unreachable(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())));
+                return Err(unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs())));
             }
         };
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
@@ -191,7 +191,7 @@ impl Connection {
         };
         let (found, body) = frame::decode_response(frame, version).map_err(bad)?;
         if found != correlation {
-            self.fail(format!("answer {found} came where {correlation} was due"));
+            self.fail(format!("expected correlation id {correlation}, got {found}"));
             return Err(self.disconnected(R::API_KEY));
         }
         Ok(body)
@@ -249,7 +249,7 @@ impl Connection {
     }
 
     fn timed_out(&self, api: ApiKey, after: Duration) -> Error {
-        self.fail(format!("{api} was not answered in time"));
+        self.fail(format!("{api} timed out"));
         Error::TimedOut { address: self.inner.address.clone(), api, after }
     }
 
@@ -259,7 +259,7 @@ impl Connection {
 
     fn disconnected(&self, api: ApiKey) -> Error {
         let failure = self.inner.shared.failure.borrow().clone();
-        let reason = failure.unwrap_or_else(|| "the end of the stream".to_owned());
+        let reason = failure.unwrap_or_else(|| "end of stream".to_owned());
         let address = self.inner.address.clone();
         Error::Disconnected { address, is_private: api.is_private(), reason }
     }
@@ -310,9 +310,9 @@ async fn carry(
         outcome = write_requests(write, queued, &waiting) => outcome,
     };
     match outcome {
-        Ok(()) => "nobody uses it any more".to_owned(),
+        Ok(()) => "closed by the client".to_owned(),
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-            "the end of the stream".to_owned()
+            "end of stream".to_owned()
         }
         Err(error) => error.to_string(),
     }
@@ -361,7 +361,7 @@ async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::i
             }
         }
         let Some(asker) = waiting.borrow_mut().pop_front() else {
-            return Err(std::io::Error::other("an answer came that nobody asked for"));
+            return Err(std::io::Error::other("received a response without a request"));
         };
         // Who asked may have given up.
         let _ = asker.send(answer.freeze());

@@ -319,7 +319,7 @@ impl Consumer {
         let of = BTreeSet::from([partition.clone()]);
         let found = admin.offsets_or_end(at, &of, self.options.isolation).await?;
         if let Some(offset) = found.get(partition) {
-            tracing::warn!("{partition}: offset {next} is not there; going on at {offset}");
+            tracing::warn!("{partition}: offset {next} is out of range; resetting to {offset}");
             self.seek(partition.clone(), *offset);
         }
         Ok(())

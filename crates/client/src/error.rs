@@ -30,7 +30,7 @@ pub enum Error {
         reason: String,
     },
     /// No answer came in time.
-    #[error("{address} did not answer {api} within {} ms", after.as_millis())]
+    #[error("{address} did not respond to {api} within {} ms", after.as_millis())]
     TimedOut {
         /// `host:port`.
         address: String,
@@ -40,7 +40,7 @@ pub enum Error {
         after: Duration,
     },
     /// The answer cannot be read.
-    #[error("{address} answered {api} with bytes that are not an answer: {source}")]
+    #[error("{address} sent a malformed {api} response: {source}")]
     BadAnswer {
         /// `host:port`.
         address: String,
@@ -50,7 +50,7 @@ pub enum Error {
         source: DecodeError,
     },
     /// The question cannot be put at the version that the broker speaks.
-    #[error("{api} cannot be asked: {source}")]
+    #[error("cannot encode the {api} request: {source}")]
     BadQuestion {
         /// What was to be asked.
         api: ApiKey,
@@ -58,7 +58,7 @@ pub enum Error {
         source: EncodeError,
     },
     /// The broker lacks the API, or all versions of it that we have.
-    #[error("{address} does not speak {api}{}", versions(ours, theirs.as_ref()))]
+    #[error("{address} does not support {api}{}", versions(ours, theirs.as_ref()))]
     Unsupported {
         /// `host:port`.
         address: String,
@@ -104,7 +104,7 @@ pub enum Error {
 fn versions(ours: &RangeInclusive<i16>, theirs: Option<&RangeInclusive<i16>>) -> String {
     match theirs {
         Some(theirs) => format!(
-            " at a version that we know: we have {} to {}, it has {} to {}",
+            " in a compatible version: the client supports {} to {}, the broker {} to {}",
             ours.start(),
             ours.end(),
             theirs.start(),
@@ -136,7 +136,7 @@ impl Error {
             Some(code) => (code, message),
             None => (
                 ErrorCode::UnknownServerError,
-                Some(message.unwrap_or_else(|| format!("error code {number}, which is new to us"))),
+                Some(message.unwrap_or_else(|| format!("unknown error code {number}"))),
             ),
         };
         Err(Self::Refused { about: about(), code, message })
@@ -181,28 +181,30 @@ impl Error {
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::BadAddress(_) => {
-                Some("write it as 127.0.0.1:9092; several are separated by commas")
+                Some("use an address such as 127.0.0.1:9092, and separate several with commas")
             }
-            Self::Unreachable { .. } => {
-                Some("is a broker running there? `klamm up` starts one; -b names another address")
-            }
+            Self::Unreachable { .. } => Some(
+                "check that a broker is running there; start one with `klamm up`, or set the \
+                     address with -b",
+            ),
             Self::Disconnected { is_private: true, .. } => Some(
-                "only an internal listener of a Klamm answers this request: the one that \
-                 inter.broker.listener.name names, or one named forward; -b names its address",
+                "this request needs an internal listener of a Klamm broker; point -b at the \
+                 inter.broker.listener.name listener, or use `kubectl klamm` on Kubernetes",
             ),
             Self::Disconnected { .. } => {
-                Some("something listens there, but it may not speak Kafka without TLS; see its log")
+                Some("check that this is a plaintext Kafka listener, and see the server's log")
             }
             Self::NotDelivered { last, .. } if last.contains("; hint: ") => None,
             Self::NotDelivered { .. } => Some("run `klamm doctor` to find the cause"),
             Self::TimedOut { .. } => {
                 Some("the broker may be overloaded or still starting; see its log")
             }
-            Self::BadAnswer { .. } => Some("does this port speak the Kafka protocol, without TLS?"),
+            Self::BadAnswer { .. } => Some("check that this is a plaintext Kafka listener"),
             Self::Unsupported { .. } => Some("the broker is too old, or lacks this feature"),
-            Self::BadBatch { .. } => {
-                Some("the data was damaged on the way or on disk; `klamm doctor log` shows more")
-            }
+            Self::BadBatch { .. } => Some(
+                "the data was corrupted in transit or on disk; inspect the partition with \
+                     `klamm doctor log`",
+            ),
             Self::BadQuestion { .. } => Some("the broker is too old for one of the options"),
             Self::Refused { code, .. } => hint_for(*code),
         }
@@ -212,27 +214,26 @@ impl Error {
 fn hint_for(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
-            Some("`klamm topic list` shows what there is; `klamm topic create` makes one")
+            Some("list topics with `klamm topic list`, or create one with `klamm topic create`")
         }
-        ErrorCode::TopicAlreadyExists => {
-            Some("`klamm topic alter` changes its settings, `klamm topic add-partitions` grows it")
-        }
+        ErrorCode::TopicAlreadyExists => Some(
+            "change the existing topic with `klamm topic alter` or `klamm topic \
+                 add-partitions`",
+        ),
         ErrorCode::InvalidTopic => {
-            Some("a name has 1 to 249 letters, digits, dots, underscores and hyphens")
+            Some("a topic name must have 1 to 249 letters, digits, dots, underscores or hyphens")
         }
-        ErrorCode::InvalidPartitions => Some("partitions can be added, never removed"),
+        ErrorCode::InvalidPartitions => Some("the number of partitions can only be increased"),
         ErrorCode::InvalidReplicationFactor => {
-            Some("ask for no more replicas than there are brokers")
+            Some("the replication factor cannot exceed the number of brokers")
         }
-        ErrorCode::OffsetOutOfRange => {
-            Some("`klamm topic describe` shows the offsets that there are")
-        }
+        ErrorCode::OffsetOutOfRange => Some("`klamm topic describe` shows the valid offset range"),
         ErrorCode::NonEmptyGroup => {
             Some("stop the group's members first, or pass --fence to a reset")
         }
-        ErrorCode::GroupIdNotFound => Some("`klamm group list` shows what there is"),
+        ErrorCode::GroupIdNotFound => Some("list the groups with `klamm group list`"),
         ErrorCode::MessageTooLarge => {
-            Some("raise the topic's max.message.bytes, or send less at once")
+            Some("raise the topic's max.message.bytes, or send smaller records")
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             Some("wait for brokers to come back, or lower min.insync.replicas")

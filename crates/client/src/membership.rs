@@ -217,7 +217,7 @@ impl GroupConsumer {
         if self.options.instance_id.is_none()
             && let Err(error) = self.ask_leave().await
         {
-            tracing::debug!(%error, "the coordinator did not hear that we left");
+            tracing::debug!(%error, "failed to leave the group");
         }
         committed
     }
@@ -242,7 +242,7 @@ impl GroupConsumer {
     async fn commit_or_rejoin(&mut self) -> Result<(), Error> {
         match self.commit().await {
             Err(error) if error.code().is_some_and(is_lost_membership) => {
-                tracing::info!(%error, "the group has moved on");
+                tracing::info!(%error, "commit rejected; rejoining the group");
                 self.standing.must_rejoin.set(true);
                 Ok(())
             }
@@ -256,7 +256,7 @@ impl GroupConsumer {
         if self.options.commit_interval.is_some()
             && let Err(error) = self.commit().await
         {
-            tracing::debug!(%error, "not committed before the rebalance");
+            tracing::debug!(%error, "failed to commit before the rebalance");
         }
         self.consumer.assign(BTreeMap::new());
         self.committed.clear();
@@ -306,7 +306,7 @@ impl GroupConsumer {
                 !partitions.is_empty() && self.shared_out.get(topic) != Some(partitions)
             }),
             Err(error) => {
-                tracing::debug!(%error, "whether there are more partitions is not known");
+                tracing::debug!(%error, "failed to check for new partitions");
                 false
             }
         }

@@ -353,7 +353,7 @@ impl Inner {
     /// Puts a batch back that the topic does not take. Its records go in batches of at most `most` bytes, and so do those
     /// behind them: each would be refused first.
     fn put_back(&self, partition: &TopicPartition, batch: Vec<Pending>, most: usize) {
-        tracing::debug!("{partition}: a batch is too large; from now on they have {most} bytes");
+        tracing::debug!("{partition}: batch too large; reducing the batch size to {most} bytes");
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(partition).expect("a queue stays");
         queue.batch_bytes = Some(most);
@@ -376,7 +376,7 @@ impl Inner {
             return Err(Error::NotDelivered {
                 partition: partition.to_string(),
                 after: waited,
-                last: "those before it were not delivered".to_owned(),
+                last: "timed out behind earlier records".to_owned(),
             });
         }
         let mut sealed: Option<(Bytes, Option<Identity>)> = None;

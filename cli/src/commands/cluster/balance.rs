@@ -14,25 +14,24 @@ use crate::session;
 /// How often it is asked how far it is: a plan is made anew each time.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Show how brokers would be given equal shares, or have it done.
+/// Show or apply a plan that evens out load across brokers.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Replicas are spread over racks first, then brokers get equally many, then equally many \
-                        bytes, then equally many to lead. Nothing begins while a broker is drained, replicas \
-                        move or are not in sync, or somebody has the disruption lease. It goes on when this \
-                        command has ended; klamm.balance.enable has it done always."
-)]
+#[command(after_help = "The balancer first spreads replicas across racks, then evens out replica \
+                  counts, disk usage and leaders. It pauses while a broker is draining, replicas \
+                  are moving or out of sync, or the disruption lease is held. Balancing continues \
+                  after this command exits. Set klamm.balance.enable=true to balance \
+                  automatically.")]
 pub(super) struct BalanceArgs {
-    /// Do it, and wait until it is done
+    /// Apply the plan and wait for it to finish
     #[arg(long, conflicts_with = "stop")]
     apply: bool,
-    /// Begin nothing more; what moves comes to its end
+    /// Stop balancing; moves in progress still finish
     #[arg(long)]
     stop: bool,
-    /// How long to wait
+    /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = session::duration)]
     within: Duration,
-    /// How the plan is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -100,7 +99,7 @@ pub(super) fn run(args: &BalanceArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect);
         if args.stop {
             admin.balance(false).await?;
-            return output::line("nothing more begins");
+            return output::line("balancing stopped; moves in progress will finish");
         }
         let plan =
             if args.apply { admin.balance(true).await? } else { admin.balance_plan().await? };
@@ -118,14 +117,14 @@ fn show(plan: BalancePlan, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(&plan);
     }
-    let mut brokers = Table::new(&["BROKER", "HOLDS", "BYTES", "PREFERRED"]);
+    let mut brokers = Table::new(&["BROKER", "REPLICAS", "BYTES", "PREFERRED"]);
     for Share { broker, replicas, bytes, preferred } in &plan.brokers {
         let bytes = (output::bytes(bytes.0), output::bytes(bytes.1));
         brokers.row([broker.to_string(), then(replicas), then(&bytes), then(preferred)]);
     }
     brokers.print()?;
     if let Some(hold) = &plan.hold {
-        output::line(format_args!("\nnothing begins now: {hold}"))?;
+        output::line(format_args!("\nbalancing is paused: {hold}"))?;
     }
     if plan.moves.is_empty() && plan.leaders.is_empty() {
         return output::line("\nnothing to do");
@@ -159,12 +158,17 @@ async fn wait(admin: &Admin, args: &BalanceArgs, of: usize) -> Result<(), Failur
             return Ok(());
         }
         if !plan.is_running {
-            return Err(Failure::new("it was ended, by `klamm cluster balance --stop`"));
+            return Err(Failure::new("balancing was stopped by `klamm cluster balance --stop`"));
         }
         let hold = plan.hold.unwrap_or_default();
         if clock.tick() >= until {
-            let failure = Failure::new(format!("{left} replicas and leaders are left: {hold}"));
-            return Err(failure.hint("it goes on; `klamm cluster balance --stop` ends it"));
+            let failure = Failure::new(format!(
+                "timed out with {left} replica and leader moves remaining: {hold}"
+            ));
+            return Err(failure.hint(
+                "balancing continues in the background; stop it with `klamm cluster balance \
+                 --stop`",
+            ));
         }
         bar.set_message(hold);
         clock.sleep(LOOK_EVERY).await;

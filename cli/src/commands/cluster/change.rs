@@ -12,16 +12,17 @@ use crate::{output, session};
 /// How often it is asked how far a drain is.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Have a broker give away what it leads and holds.
+/// Move leadership and replicas off a broker.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Its replicas move to brokers that are up, and neither cordoned nor drained; a few at a \
-                        time (klamm.drain.partitions.max). It goes on when this command has ended."
+    after_help = "Replicas move to running brokers that are not cordoned or draining, at most \
+                  klamm.drain.partitions.max at a time. The drain continues after this command \
+                  exits."
 )]
 pub(super) struct DrainArgs {
-    /// The broker's id
+    /// Broker id
     broker: i32,
-    /// Only what it leads, until it is restarted; it stays in sync
+    /// Move only leadership, until the broker restarts; its replicas stay in sync
     #[arg(long)]
     leadership: bool,
     #[command(flatten)]
@@ -33,18 +34,18 @@ pub(super) struct DrainArgs {
 /// A broker.
 #[derive(Debug, clap::Args)]
 pub(super) struct BrokerArgs {
-    /// The broker's id
+    /// Broker id
     broker: i32,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// Forget a broker that is stopped and empty.
+/// Remove a stopped, empty broker from the cluster.
 #[derive(Debug, clap::Args)]
 pub(super) struct UnregisterArgs {
-    /// The broker's id
+    /// Broker id
     broker: i32,
-    /// Only if it is registered with this epoch, as `klamm cluster brokers -o json` shows it
+    /// Require this broker epoch, as shown by `klamm cluster brokers -o json`
     #[arg(long)]
     epoch: Option<i64>,
     #[command(flatten)]
@@ -83,13 +84,18 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
         }
         if found.drain == DrainMode::Nothing {
             return Err(Failure::new(
-                "the drain was ended, by `klamm cluster undrain` or a restart",
+                "the drain was cancelled by `klamm cluster undrain` or a restart",
             ));
         }
         if clock.tick() >= until {
             let why = found.obstacles.join("; ");
-            let failure = Failure::new(format!("{} partitions are left: {why}", left(&found)));
-            return Err(failure.hint("it goes on; `klamm cluster undrain` ends it"));
+            let failure = Failure::new(format!(
+                "timed out with {} partitions remaining: {why}",
+                left(&found)
+            ));
+            return Err(failure.hint(
+                "the drain continues in the background; cancel it with `klamm cluster undrain`",
+            ));
         }
         bar.set_message(found.obstacles.join("; "));
         clock.sleep(LOOK_EVERY).await;
@@ -99,14 +105,14 @@ async fn wait(admin: &Admin, args: &DrainArgs, mode: DrainMode) -> Result<(), Fa
 async fn standing(admin: &Admin, id: i32) -> Result<BrokerStanding, Failure> {
     let brokers = admin.describe_brokers().await?;
     let found = brokers.into_iter().find(|broker| broker.id == id);
-    found.ok_or_else(|| Failure::new(format!("broker {id} is not registered any more")))
+    found.ok_or_else(|| Failure::new(format!("broker {id} is no longer registered")))
 }
 
 pub(super) fn undrain(args: &BrokerArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect);
         admin.drain_broker(args.broker, DrainMode::Nothing).await.map_err(unknown)?;
-        output::line(format_args!("broker {} is not drained any more", args.broker))
+        output::line(format_args!("broker {} is no longer draining", args.broker))
     })
 }
 
@@ -131,7 +137,7 @@ fn unknown(error: client::Error) -> Failure {
     let is_unknown = error.code() == Some(wire::ErrorCode::BrokerIdNotRegistered);
     let failure = Failure::from(error);
     match is_unknown {
-        true => failure.hint("`klamm cluster brokers` shows what there is"),
+        true => failure.hint("list the brokers with `klamm cluster brokers`"),
         false => failure,
     }
 }

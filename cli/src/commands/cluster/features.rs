@@ -12,37 +12,37 @@ use crate::session;
 /// What is finalized, unless something else is named.
 const METADATA_VERSION: &str = "klamm.metadata.version";
 
-/// Show which feature levels are finalized, and which the brokers support.
+/// Show finalized and supported feature levels.
 #[derive(Debug, clap::Args)]
 pub(super) struct FeaturesArgs {
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// Finalize a feature level: the end of an upgrade.
+/// Finalize a feature level to complete an upgrade.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Brokers are upgraded first, one after the other, and can go back to the version before \
-                        as long as the new level is not finalized. Afterwards a broker that does not support it \
-                        is refused. A level can be lowered again if nothing is there that needs it."
+    after_help = "Upgrade the brokers one at a time first. You can roll back until the new level \
+                  is finalized; after that, brokers that do not support it cannot join. A level \
+                  can be lowered as long as no metadata depends on it."
 )]
 pub(super) struct FinalizeArgs {
-    /// The level [default: the newest that all brokers support]
+    /// Target level [default: the highest that all brokers support]
     #[arg(long)]
     level: Option<i16>,
-    /// The feature
+    /// Feature name
     #[arg(long, value_name = "NAME", default_value = METADATA_VERSION)]
     feature: String,
-    /// Lower the level, if nothing is lost by that
+    /// Lower the level if no metadata would be lost
     #[arg(long, requires = "level")]
     downgrade: bool,
-    /// Lower the level, and drop what the lower one does not have
+    /// Lower the level and discard metadata that the lower level does not support
     #[arg(long, requires = "level", conflicts_with = "downgrade")]
     unsafe_downgrade: bool,
-    /// Show what would be done, and do nothing
+    /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -87,7 +87,7 @@ pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
         if args.output == Format::Json {
             return output::json(&rows);
         }
-        let mut table = Table::new(&["FEATURE", "FINALIZED", "NEWEST OF ALL", "BROKERS"]);
+        let mut table = Table::new(&["FEATURE", "FINALIZED", "HIGHEST COMMON", "BROKERS"]);
         for row in rows {
             let newest = row.newest_of_all.map_or("none".to_owned(), |level| level.to_string());
             let brokers = row.brokers.iter().map(|it| match (it.min, it.max) {
@@ -108,7 +108,7 @@ pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
         let facts = facts(&admin, feature).await?;
         let level = args.level.or_else(|| facts.newest_of_all()).ok_or_else(|| {
             Failure::new(format!("no level of {feature} is supported by all brokers"))
-                .hint("`klamm cluster features` shows what each of them supports")
+                .hint("list the supported levels with `klamm cluster features`")
         })?;
         let change = match (args.downgrade, args.unsafe_downgrade) {
             (true, _) => LevelChange::SafeDowngrade,
@@ -118,7 +118,7 @@ pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
         admin.update_feature(feature, level, change, args.dry_run).await?;
         let from = facts.finalized;
         output::line(match (args.dry_run, from == level) {
-            (_, true) => format!("{feature} is finalized at level {level} already"),
+            (_, true) => format!("{feature} is already finalized at level {level}"),
             (true, false) => format!("{feature} would go from level {from} to {level}"),
             (false, false) => format!("{feature} went from level {from} to {level}"),
         })
@@ -127,7 +127,7 @@ pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
 
 async fn facts(admin: &Admin, feature: &str) -> Result<FeatureFacts, Failure> {
     admin.features().await?.remove(feature).ok_or_else(|| {
-        Failure::new(format!("no broker knows the feature {feature}"))
-            .hint("`klamm cluster features` shows what there is")
+        Failure::new(format!("no broker supports the feature {feature}"))
+            .hint("list the features with `klamm cluster features`")
     })
 }

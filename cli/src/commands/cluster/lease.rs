@@ -11,16 +11,17 @@ use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
-/// Show, take, renew and give back the disruption lease.
+/// Show, acquire, renew or release the disruption lease.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "There is one lease in the whole cluster. It is given only for a broker that the others can \
-                        stand in for, and runs out unless it is renewed. Without a subcommand, it is shown."
+    after_help = "The disruption lease permits taking one broker out of service. A cluster has \
+                  one lease. It is granted only if the broker can be stopped safely, and it \
+                  expires unless renewed. Without a subcommand, the current lease is shown."
 )]
 pub(super) struct LeaseArgs {
     #[command(subcommand)]
     command: Option<LeaseCommand>,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -29,31 +30,31 @@ pub(super) struct LeaseArgs {
 
 #[derive(Debug, Subcommand)]
 enum LeaseCommand {
-    /// Take the lease for a broker
+    /// Acquire the lease for a broker
     Acquire(AcquireArgs),
-    /// Let the lease run anew
+    /// Renew the lease
     Renew(HolderArgs),
-    /// Give the lease back
+    /// Release the lease
     Release(HolderArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct AcquireArgs {
-    /// The broker that is to be out of service
+    /// Id of the broker to take out of service
     broker: i32,
-    /// Who takes it
+    /// Name of the lease holder
     #[arg(long, value_name = "NAME", default_value = "cli")]
     holder: String,
-    /// How long it lasts, unless it is renewed
+    /// Time until the lease expires, unless renewed
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = session::duration)]
     ttl: Duration,
 }
 
 #[derive(Debug, clap::Args)]
 struct HolderArgs {
-    /// The broker that it was taken for
+    /// Id of the broker that the lease was acquired for
     broker: i32,
-    /// Who took it
+    /// Name of the lease holder
     #[arg(long, value_name = "NAME", default_value = "cli")]
     holder: String,
 }
@@ -81,7 +82,9 @@ fn refused(error: client::Error) -> Failure {
     let is_refused = error.code().is_some();
     let failure = Failure::from(error);
     match is_refused {
-        true => failure.hint("`klamm cluster lease` shows who has it and for how long"),
+        true => {
+            failure.hint("`klamm cluster lease` shows the current holder and the time remaining")
+        }
         false => failure,
     }
 }
@@ -90,7 +93,7 @@ async fn show(args: &LeaseArgs, admin: &Admin) -> Result<(), Failure> {
     let lease = admin.lease().await?.map(Lease::from);
     match (args.output, lease) {
         (Format::Json, lease) => output::json(&lease),
-        (Format::Text, None) => output::line("nobody has the lease"),
+        (Format::Text, None) => output::line("the lease is not held"),
         (Format::Text, Some(lease)) => output::line(lease),
     }
 }

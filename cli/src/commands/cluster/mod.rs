@@ -17,13 +17,14 @@ mod recover;
 mod show;
 mod validate_config;
 
-/// Look at brokers, and take them out of service without anybody noticing.
+/// Inspect, drain, balance and upgrade brokers.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "To restart a broker: `klamm cluster restart-check ID`, then stop it by SIGTERM; it takes \
-                        the disruption lease, hands over what it leads, and gives the lease back when it is \
-                        in sync again. To add one: start it, then `klamm cluster balance --apply`. To remove one: `klamm cluster drain ID --wait`, stop it, then \
-                        `klamm cluster unregister ID`."
+    after_help = "To restart a broker, run `klamm cluster restart-check ID` and send it SIGTERM. \
+                  It acquires the disruption lease, transfers leadership, and releases the lease \
+                  once it is back in sync.\nTo add a broker, start it and run `klamm cluster \
+                  balance --apply`.\nTo remove a broker, run `klamm cluster drain ID --wait`, \
+                  stop it, and run `klamm cluster unregister ID`."
 )]
 pub(crate) struct ClusterArgs {
     #[command(subcommand)]
@@ -32,38 +33,38 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Show how the cluster is
+    /// Show a summary of the cluster's health
     #[command(alias = "info")]
     Status(show::StatusArgs),
-    /// List brokers with what they carry
+    /// List brokers with their state and partition counts
     Brokers(show::BrokersArgs),
-    /// Say whether brokers may be restarted now, and what would follow
+    /// Check whether brokers can be restarted safely now
     RestartCheck(show::RestartCheckArgs),
-    /// Show, take, renew and give back the disruption lease
+    /// Show, acquire, renew or release the disruption lease
     Lease(lease::LeaseArgs),
-    /// Have a broker give away what it leads and holds
+    /// Move leadership and replicas off a broker
     Drain(change::DrainArgs),
-    /// End a drain: the broker leads again what it is preferred to
+    /// Cancel a drain and restore the broker's preferred leadership
     Undrain(change::BrokerArgs),
-    /// Place new replicas elsewhere than on a broker
+    /// Stop placing new replicas on a broker
     Cordon(change::BrokerArgs),
-    /// Place new replicas on a broker again
+    /// Allow new replicas on a broker again
     Uncordon(change::BrokerArgs),
-    /// Show how brokers would be given equal shares, or have it done
+    /// Show or apply a plan that evens out load across brokers
     Balance(balance::BalanceArgs),
-    /// Forget a broker that is stopped and empty
+    /// Remove a stopped, empty broker from the cluster
     Unregister(change::UnregisterArgs),
-    /// Show which feature levels are finalized, and which the brokers support
+    /// Show finalized and supported feature levels
     Features(features::FeaturesArgs),
-    /// Finalize a feature level: the end of an upgrade
+    /// Finalize a feature level to complete an upgrade
     Finalize(features::FinalizeArgs),
-    /// Say whether settings could be set, and set nothing
+    /// Validate settings without applying them
     ValidateConfig(validate_config::ValidateConfigArgs),
-    /// Go on from what one stopped broker has, when a majority of the voters' disks is gone for good
+    /// Rebuild the metadata quorum from one stopped broker after most voters have lost their disks
     Recover(recover::RecoverArgs),
-    /// End a broker of `klamm up` as a crash would
+    /// Kill a broker of `klamm up` to simulate a crash
     Kill(LocalArgs),
-    /// Stop a broker of `klamm up` in order
+    /// Stop a broker of `klamm up` gracefully
     Stop(LocalArgs),
     /// Start a broker of `klamm up` that was killed or stopped
     Start(LocalArgs),
@@ -72,9 +73,9 @@ enum ClusterCommand {
 /// A broker of the `klamm up` on this machine.
 #[derive(Debug, clap::Args)]
 struct LocalArgs {
-    /// The broker's id
+    /// Broker id
     broker: i32,
-    /// Where `klamm up` keeps its data [default: the one folder in .klamm that is in use]
+    /// Data directory of `klamm up` [default: the one in .klamm that is in use]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }

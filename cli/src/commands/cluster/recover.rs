@@ -9,26 +9,26 @@ use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// Go on from what one stopped broker has, when a majority of the voters' disks is gone for good.
+/// Rebuild the metadata quorum from one stopped broker after most voters have lost their disks.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The quorum needs a majority of its voters. If the disks of a majority are gone, what they \
-                        decided last may be lost, and the brokers that are left refuse to serve. This makes the \
-                        broker of --data-dir the only voter, with all that it knows; the others then join it, \
-                        and get a vote again, by themselves. Use it on one broker only: the one whose metadata \
-                        offset is the highest. Topics, settings and leaderships that it does not know are gone, \
-                        and so are the records of partitions that were in sync on lost disks only.\n\n\
-                        Without --accept-data-loss it shows what it found, and asks. Exits with 1 if nothing \
-                        was changed."
+    after_help = "If a majority of the voters lose their disks, the latest metadata changes may \
+                  be lost and the remaining brokers refuse to serve. This command makes the \
+                  broker in --data-dir the only voter. The others then join it and become voters \
+                  again automatically. Run it on one broker only: the one with the highest \
+                  metadata offset. Later changes to topics, settings and leaders are lost, as are \
+                  records whose in-sync replicas were all on the lost disks.\n\nWithout \
+                  --accept-data-loss, the command shows what it found and asks for confirmation. \
+                  It exits with 1 if nothing was changed."
 )]
 pub(super) struct RecoverArgs {
-    /// The data directory of a broker that is stopped
+    /// Data directory of a stopped broker
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Do it, whatever the lost majority has decided last
+    /// Recover without confirmation, accepting the loss of recent metadata changes
     #[arg(long)]
     accept_data_loss: bool,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
 }
@@ -75,15 +75,15 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     }
     if !args.accept_data_loss && !is_accepted(found)? {
         return Err(Failure::new("nothing was changed").hint(
-            "bring the lost disks back if you can; else --accept-data-loss, on the broker with the highest \
-             metadata offset",
+            "restore the lost disks if you can; otherwise use --accept-data-loss on the broker \
+             with the highest metadata offset",
         ));
     }
     let node = found.node;
     recovery.carry_out().map_err(Failure::new)?;
     output::note(format_args!(
-        "broker {node} is the only voter now: start it, then the others; what was there before is kept in \
-         files that end in .before-recovery-…"
+        "broker {node} is now the only voter; start it first, then the others. The previous \
+         metadata is kept in *.before-recovery-* files"
     ));
     Ok(())
 }
@@ -102,8 +102,8 @@ fn show(found: &Found, now_ms: i64) -> Result<(), Failure> {
     });
     table.row(["brokers".to_owned(), brokers.collect::<Vec<_>>().join(", ")]);
     let missing = match found.not_whole_here {
-        0 => ", all of them whole here".to_owned(),
-        count => format!(", {count} of them whole only elsewhere"),
+        0 => ", all complete on this broker".to_owned(),
+        count => format!(", {count} incomplete or missing on this broker"),
     };
     table.row(["partitions".to_owned(), format!("{}{missing}", found.partitions)]);
     table.row(["recovered before".to_owned(), format!("{} times", found.recoveries)]);

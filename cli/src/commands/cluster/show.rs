@@ -9,34 +9,34 @@ use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// Show how the cluster is.
+/// Show a summary of the cluster's health.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// List brokers with what they carry.
+/// List brokers with their state and partition counts.
 #[derive(Debug, clap::Args)]
 pub(super) struct BrokersArgs {
-    /// How the list is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// Say whether brokers may be restarted now, and what would follow.
+/// Check whether brokers can be restarted safely now.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exits with 1 if they may not be restarted now.")]
+#[command(after_help = "Exits with 1 if a restart is not safe now.")]
 pub(super) struct RestartCheckArgs {
     /// Ids of brokers that would be restarted together
     #[arg(required = true)]
     brokers: Vec<i32>,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -76,7 +76,11 @@ impl std::fmt::Display for Lease {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { broker, holder, remaining_ms } = self;
         let holder = output::printable(holder);
-        write!(f, "{holder} has it for broker {broker}, for {} s", remaining_ms.div_ceil(1000))
+        write!(
+            f,
+            "held by {holder} for broker {broker}, expires in {} s",
+            remaining_ms.div_ceil(1000)
+        )
     }
 }
 
@@ -98,7 +102,7 @@ pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
                 status.partitions, status.without_leader, status.under_replicated, status.moving
             ),
         ]);
-        let lease = status.lease.map_or("nobody has it".to_owned(), |lease| lease.to_string());
+        let lease = status.lease.map_or("not held".to_owned(), |lease| lease.to_string());
         table.row(["disruption lease".to_owned(), lease]);
         table.print()
     })
@@ -201,8 +205,9 @@ pub(super) fn brokers(args: &BrokersArgs) -> Result<(), Failure> {
         if args.output == Format::Json {
             return output::json(&rows);
         }
-        let mut table =
-            Table::new(&["ID", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "IN SYNC", "NOTES"]);
+        let mut table = Table::new(&[
+            "ID", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS", "IN SYNC", "NOTES",
+        ]);
         for row in &rows {
             table.row([
                 row.id.to_string(),
@@ -258,9 +263,9 @@ pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {
     let verdict = Verdict { ok: checked.is_ok, harms: checked.harms.iter().map(row).collect() };
     match args.output {
         Format::Json => output::json(&verdict)?,
-        Format::Text if verdict.harms.is_empty() => output::line("nothing would be missing")?,
+        Format::Text if verdict.harms.is_empty() => output::line("safe to restart")?,
         Format::Text => {
-            let mut table = Table::new(&["WHAT", "PARTITIONS", "ACCEPTED"]);
+            let mut table = Table::new(&["IMPACT", "PARTITIONS", "ACCEPTED"]);
             for harm in &verdict.harms {
                 table.row([harm.what, &named(&harm.partitions), yes(harm.accepted)]);
             }
@@ -270,12 +275,12 @@ pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {
     if verdict.ok {
         return Ok(());
     }
-    Err(Failure::new("not now: others could not stand in")
-        .hint("wait until all brokers are up and in sync: `klamm cluster brokers`"))
+    Err(Failure::new("not safe to restart now")
+        .hint("wait until `klamm cluster brokers` shows all brokers up and in sync"))
 }
 
 fn yes(is: bool) -> &'static str {
-    if is { "yes: it happens with every restart" } else { "no" }
+    if is { "yes: unavoidable in any restart" } else { "no" }
 }
 
 fn named(partitions: &[String]) -> String {

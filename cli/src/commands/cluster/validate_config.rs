@@ -13,18 +13,18 @@ use crate::{session, user_file};
 
 /// Say whether settings could be set, as the cluster sees it, and set nothing.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exits with 1 if something is wrong with them.")]
+#[command(after_help = "Exits with 1 if any setting is invalid.")]
 pub(super) struct ValidateConfigArgs {
-    /// Whose settings they are
+    /// Kind of settings to validate
     #[arg(value_name = "OF")]
     of: Of,
     /// A setting, for example retention.ms=3600000; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = session::key_value)]
     config: Vec<(String, String)>,
-    /// More of them, as Java properties; what --config says wins
+    /// Properties file with settings; --config overrides it
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -33,9 +33,9 @@ pub(super) struct ValidateConfigArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Of {
-    /// A topic's
+    /// Topic settings
     Topic,
-    /// A broker's
+    /// Broker settings
     Broker,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
     })?;
     match args.output {
         Format::Json => output::json(&problems)?,
-        Format::Text if problems.is_empty() => output::line("nothing is wrong with them")?,
+        Format::Text if problems.is_empty() => output::line("the settings are valid")?,
         Format::Text => {
             let mut table = Table::new(&["KEY", "PROBLEM", "HINT"]);
             for Row { key, problem, hint } in &problems {
@@ -80,7 +80,7 @@ pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
     }
     match problems.len() {
         0 => Ok(()),
-        count => Err(Failure::new(format!("{count} of {} settings cannot be set", settings.len()))),
+        count => Err(Failure::new(format!("{count} of {} settings are invalid", settings.len()))),
     }
 }
 
@@ -95,7 +95,7 @@ fn settings(args: &ValidateConfigArgs) -> Result<Vec<(String, String)>, Failure>
     settings.extend(args.config.iter().cloned());
     if settings.is_empty() {
         return Err(
-            Failure::usage("there is nothing to check").hint("--config KEY=VALUE, or --file")
+            Failure::usage("no settings to validate").hint("use --config KEY=VALUE or --file")
         );
     }
     Ok(settings.into_iter().collect())

@@ -46,7 +46,7 @@ pub(crate) fn parse(text: &str) -> Result<RecordFormat, String> {
                     continue;
                 }
                 Some(letter) => by_letter(letter)?,
-                None => return Err("the format ends within a %".to_owned()),
+                None => return Err("the format ends with an incomplete % placeholder".to_owned()),
             },
             b'\\' => {
                 literal.push(escaped(&mut bytes)?);
@@ -81,7 +81,9 @@ fn by_letter(letter: u8) -> Result<Part, String> {
         b'h' => Part::Headers,
         other => {
             let other = char::from(other);
-            return Err(format!("%{other} is unknown: %s %S %k %K %t %p %o %T %h and %%"));
+            return Err(format!(
+                "unknown placeholder %{other}; use %s %S %k %K %t %p %o %T %h or %%"
+            ));
         }
     })
 }
@@ -100,10 +102,11 @@ fn escaped(bytes: &mut impl Iterator<Item = u8>) -> Result<u8, String> {
             u8::from_str_radix(&digits, 16)
                 .map_err(|_| "\\x needs two hexadecimal digits".to_owned())
         }
-        Some(other) => {
-            Err(format!("\\{} is unknown: \\n \\t \\r \\0 \\\\ \\xHH", char::from(other)))
-        }
-        None => Err("the text ends within a \\".to_owned()),
+        Some(other) => Err(format!(
+            "unknown escape \\{}; use \\n \\t \\r \\0 \\\\ or \\xHH",
+            char::from(other)
+        )),
+        None => Err("the text ends with an incomplete \\ escape".to_owned()),
     }
 }
 
@@ -114,7 +117,11 @@ pub(crate) fn delimiter(text: &str) -> Result<Vec<u8>, String> {
     while let Some(byte) = bytes.next() {
         delimiter.push(if byte == b'\\' { escaped(&mut bytes)? } else { byte });
     }
-    if delimiter.is_empty() { Err("a delimiter is not empty".to_owned()) } else { Ok(delimiter) }
+    if delimiter.is_empty() {
+        Err("the delimiter must not be empty".to_owned())
+    } else {
+        Ok(delimiter)
+    }
 }
 
 impl RecordFormat {

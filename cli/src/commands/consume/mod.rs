@@ -24,22 +24,22 @@ pub(crate) use format::delimiter;
 use format::RecordFormat;
 use start::Start;
 
-/// Print records.
+/// Consume records and print them.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Formats as in kcat: %s value, %k key, %t topic, %p partition, %o offset, \
-                        %T timestamp, %h headers, %S and %K lengths, \\n \\t \\xHH.\n\
-                        Where kcat and rpk say -o beginning, klamm says --from beginning: -o is the \
-                        output format, as in kubectl.")]
+#[command(after_help = "Format placeholders are those of kcat: %s value, %k key, %t topic, %p \
+                        partition, %o offset, %T timestamp, %h headers, %S value length, %K key \
+                        length, and the escapes \\n \\t \\xHH.\nUse --from beginning where kcat \
+                        and rpk use -o beginning. Here, -o is the output format.")]
 pub(crate) struct ConsumeArgs {
     /// Topics to read
     #[arg(required = true)]
     topics: Vec<String>,
-    /// Read as a member of this group: its members share the partitions, and it goes on where it left
+    /// Join this consumer group and resume from its committed offsets
     #[arg(short, long)]
     group: Option<String>,
-    /// Where to begin: beginning, end, an offset, -N (the last N of each partition), or @TIME. With
-    /// --group: beginning or end, for partitions without a committed offset [default: end; with
-    /// --group and with --exit-at-end: beginning]
+    /// Start position: beginning, end, an offset, -N (the last N of each partition), or @TIME. With
+    /// --group: beginning or end, for partitions without a committed offset [default: end;
+    /// beginning with --group or --exit-at-end]
     #[arg(short = 's', long, value_name = "WHERE", value_parser = start::parse, allow_hyphen_values = true)]
     from: Option<Start>,
     /// Only these partitions, separated by commas
@@ -48,19 +48,19 @@ pub(crate) struct ConsumeArgs {
     /// Stop after this many records
     #[arg(short, long, short_alias = 'n', alias = "num", value_name = "RECORDS")]
     count: Option<u64>,
-    /// Stop at the end of what is there
+    /// Exit at the current end of each partition
     #[arg(short, long)]
     exit_at_end: bool,
-    /// How each record is written: text is --format, json is one object per line
+    /// Output format: text uses --format, json prints one object per line
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
-    /// The text of each record
+    /// Template for each record
     #[arg(short, long, value_name = "FORMAT", default_value = "%s\\n", value_parser = format::parse, conflicts_with = "output")]
     format: RecordFormat,
-    /// Also records of transactions that are open or were aborted
+    /// Include records of open and aborted transactions
     #[arg(long)]
     uncommitted: bool,
-    /// Read from replicas in this rack, where there are some (replica.selector.class)
+    /// Prefer replicas in this rack; requires replica.selector.class on the brokers
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
     #[command(flatten)]
@@ -194,7 +194,7 @@ async fn as_member(
         None | Some(Start::Beginning) => OffsetAt::Earliest,
         Some(Start::End) => OffsetAt::Latest,
         Some(Start::Offset(_) | Start::Last(_) | Start::Time(_)) => {
-            return Err(Failure::usage("with --group, --from is beginning or end")
+            return Err(Failure::usage("with --group, --from must be beginning or end")
                 .hint("`klamm group reset` moves a group to an offset or a time"));
         }
     };

@@ -47,10 +47,13 @@ pub(crate) fn parse(text: &str) -> Result<Start, String> {
 /// Reads a time: milliseconds since the Unix epoch, or RFC 3339.
 pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
     if let Ok(ms) = text.parse::<i64>() {
-        return if ms >= 0 { Ok(ms) } else { Err("a time is not negative".to_owned()) };
+        return if ms >= 0 { Ok(ms) } else { Err("the time must not be negative".to_owned()) };
     }
     text.parse::<jiff::Timestamp>().map(jiff::Timestamp::as_millisecond).map_err(|_| {
-        format!("{text:?} is no time: 2026-11-21T09:00:00Z, or milliseconds since 1970")
+        format!(
+            "invalid time {text:?}: expected a time such as 2026-11-21T09:00:00Z, or milliseconds \
+             since 1970"
+        )
     })
 }
 
@@ -62,8 +65,8 @@ pub(crate) async fn partitions(
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
     let metadata = admin.topics(Some(&[topic.to_owned()])).await?;
     let found = metadata.topics.get(topic).ok_or_else(|| {
-        Failure::new(format!("there is no topic {topic}"))
-            .hint("`klamm topic list` shows what there is; `klamm topic create` makes one")
+        Failure::new(format!("topic {topic} does not exist"))
+            .hint("list topics with `klamm topic list`, or create one with `klamm topic create`")
     })?;
     if let Some(missing) = only.iter().find(|index| !found.partitions.contains_key(*index)) {
         let last = found.partitions.len().saturating_sub(1);

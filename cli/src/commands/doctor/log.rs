@@ -11,12 +11,12 @@ use crate::{output, session, shell};
 
 const DIRECTORY_HINT: &str = "specify a partition directory, such as .klamm/demo/orders-0";
 
-/// Print the batches, checksums and producers of a partition's folder; Kafka's folders as well.
+/// Verify and print the batches and producers in a Klamm or Kafka partition directory.
 #[derive(Debug, clap::Args)]
 pub(super) struct LogArgs {
-    /// The folder, for example .klamm/demo/orders-0
+    /// Partition directory, for example .klamm/demo/orders-0
     dir: PathBuf,
-    /// Only what is wrong
+    /// Print only problems
     #[arg(long)]
     problems: bool,
 }

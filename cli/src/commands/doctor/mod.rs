@@ -23,13 +23,16 @@ use findings::{Finding, Urgency, findings};
 /// Say what is wrong with a cluster, and what mends it.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The most urgent comes first. Exits with 0 if nothing is wrong, else with 1. Some things show only while \
-                  the cluster is watched: who reads, and what grows."
+    after_help = "Findings are sorted by urgency. Exits with 1 if there are any or no broker can \
+                  be reached, and otherwise with 0. Checks that could not be run are listed. \
+                  Stalled groups and disk growth are detected only during --watch. Corrupt \
+                  records are reported once a broker has read them; `klamm doctor log` scans a \
+                  whole partition."
 )]
 pub(crate) struct DoctorArgs {
     #[command(subcommand)]
     command: Option<DoctorCommand>,
-    /// Look at a report instead, as `klamm report` writes it
+    /// Diagnose a support bundle from `klamm report` instead of a live cluster
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     #[command(flatten)]
@@ -38,14 +41,14 @@ pub(crate) struct DoctorArgs {
 
 #[derive(Debug, Subcommand)]
 enum DoctorCommand {
-    /// Print the batches, checksums and producers of a partition's folder; Kafka's folders as well
+    /// Verify and print the batches and producers in a Klamm or Kafka partition directory
     Log(log::LogArgs),
 }
 
 /// What is looked at, and how the findings are written.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExamineArgs {
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     pub(crate) output: Format,
     #[command(flatten)]
@@ -71,16 +74,20 @@ pub(crate) fn tell(facts: &Facts, format: Format) -> Result<(), Failure> {
         Format::Json => output::json(&json!({ "findings": found, "unknown": facts.unknown }))?,
         Format::Text => {
             output::line(told(facts, &found).trim_end())?;
-            facts.unknown.iter().for_each(|it| output::note(format_args!("not known: {it}")));
+            facts.unknown.iter().for_each(|it| output::note(format_args!("could not check {it}")));
         }
     }
     if found.is_empty() {
         let is_known = !facts.brokers.is_empty();
-        return if is_known { Ok(()) } else { Err(Failure::new("nobody says how the cluster is")) };
+        return if is_known {
+            Ok(())
+        } else {
+            Err(Failure::new("the state of the cluster could not be determined"))
+        };
     }
     let urgent = found.iter().filter(|finding| finding.urgency == Urgency::Now).count();
     let found = counted(found.len(), "finding");
-    Err(Failure::new(format!("something is wrong: {found}, of which {urgent} cannot wait")))
+    Err(Failure::new(format!("{found}, {urgent} urgent")))
 }
 
 /// What is wrong, for people; also kept in a report.

@@ -14,9 +14,9 @@ use crate::session;
 /// Show a group's members, committed offsets and lag.
 #[derive(Debug, clap::Args)]
 pub(super) struct DescribeArgs {
-    /// The group's name
+    /// Group id
     group: String,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -85,8 +85,8 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect);
         let found = admin.describe_group(&args.group).await?.ok_or_else(|| {
-            Failure::new(format!("there is no group {}", args.group))
-                .hint("`klamm group list` shows what there is")
+            Failure::new(format!("group {} does not exist", args.group))
+                .hint("list the groups with `klamm group list`")
         })?;
         let mut offsets = lag_of(&admin, &args.group).await?;
         let owners = owners(&found);

@@ -12,7 +12,7 @@ use crate::session;
 /// List groups with their state and lag.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// How the list is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -74,7 +74,7 @@ pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
 /// Delete groups and their committed offsets.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteArgs {
-    /// Names of the groups
+    /// Group ids
     #[arg(required = true)]
     groups: Vec<String>,
     #[command(flatten)]

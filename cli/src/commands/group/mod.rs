@@ -25,7 +25,7 @@ enum GroupCommand {
     List(list::ListArgs),
     /// Show a group's members, committed offsets and lag
     Describe(describe::DescribeArgs),
-    /// Move a group's committed offsets
+    /// Reset a group's committed offsets
     Reset(reset::ResetArgs),
     /// Delete groups and their committed offsets
     #[command(visible_alias = "rm")]

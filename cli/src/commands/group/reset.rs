@@ -12,34 +12,34 @@ use crate::failure::Failure;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// Move a group's committed offsets.
+/// Reset a group's committed offsets.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A group with members is refused unless --fence drops them first: they join \
-                        again, and their late commits are refused."
+    after_help = "A group with active members can be reset only with --fence. Its members then \
+                  rejoin, and their stale commits are rejected."
 )]
 pub(super) struct ResetArgs {
-    /// The group's name
+    /// Group id
     group: String,
-    /// Where to: beginning, end, an offset, -N from the end, or @TIME
+    /// Target: beginning, end, an offset, -N from the end, or @TIME
     #[arg(short, long, value_name = "WHERE", value_parser = start::parse, allow_hyphen_values = true)]
     to: Start,
-    /// Only these topics; all that the group has committed offsets for if left out
+    /// Reset only this topic; may be repeated [default: all topics with committed offsets]
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
-    /// Drop the group's members first
+    /// Remove the group's active members first
     #[arg(long)]
     fence: bool,
-    /// Make the group if there is none; needs --topic
+    /// Create the group if it does not exist; requires --topic
     #[arg(long, requires = "topic")]
     create: bool,
-    /// Names the reset: repeated with the same token, it is not done again
+    /// Idempotency token: a reset with the same token is applied only once
     #[arg(long, value_name = "TEXT")]
     token: Option<String>,
-    /// Only show what would move
+    /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -59,8 +59,8 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect);
         if !args.create && admin.describe_group(&args.group).await?.is_none() {
-            return Err(Failure::new(format!("there is no group {}", args.group))
-                .hint("`klamm group list` shows what there is; --create makes one"));
+            return Err(Failure::new(format!("group {} does not exist", args.group))
+                .hint("list the groups with `klamm group list`, or use --create"));
         }
         let of = partitions(&admin, args).await?;
         let to =
@@ -76,7 +76,7 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
             let reset = GroupReset { group, token, fence, to: to.clone() };
             let done = admin.reset_group_offsets(&reset).await?;
             if done.already_done {
-                output::note("this token was carried out before; nothing was moved now");
+                output::note("a reset with this token was applied before; no offsets were changed");
             }
             done.previous
         };
@@ -95,7 +95,7 @@ async fn partitions(admin: &Admin, args: &ResetArgs) -> Result<BTreeSet<TopicPar
         let committed = admin.fetch_offsets(&args.group).await?;
         if committed.is_empty() {
             return Err(Failure::new(format!("group {} has no committed offsets", args.group))
-                .hint("name the topics with --topic"));
+                .hint("specify the topics with --topic"));
         }
         return Ok(committed.into_keys().collect());
     }

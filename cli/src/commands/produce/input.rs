@@ -147,7 +147,7 @@ impl Input {
         (self.searched, self.from) = (self.searched - self.from, 0);
         if self.read.len() > RECORD_BYTES_MAX {
             return Err(Failure::new(format!("a record is longer than {RECORD_BYTES_MAX} bytes"))
-                .hint("choose the delimiter between records with -D"));
+                .hint("set the record delimiter with -D"));
         }
         let Some(mut source) = self.sources.pop_front() else { return Ok(()) };
         if source.is_at_start() {

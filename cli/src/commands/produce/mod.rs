@@ -26,55 +26,56 @@ use input::{Input, Layout};
 /// Deliveries that may be waited for at once; their records are bounded by the producer's buffer.
 const UNDER_WAY_MAX: usize = 100_000;
 
-/// Send records, one per line of the input.
+/// Produce records, one per input line.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Without --file, lines are read from standard input.\n\
                         `klamm consume -e -o json A | klamm produce --json B` copies a topic with \
                         keys, headers and timestamps.")]
 pub(crate) struct ProduceArgs {
-    /// The topic
+    /// Topic name
     topic: String,
-    /// Read lines from these files instead; may be repeated
+    /// Read from this file instead of standard input; may be repeated
     #[arg(short, long, value_name = "FILE")]
     file: Vec<PathBuf>,
-    /// The key of every record
+    /// Key for all records
     #[arg(short, long, conflicts_with = "key_delimiter")]
     key: Option<String>,
-    /// What divides key and value within a line, for example : or \t
+    /// Separator between key and value, for example : or \t
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter_of)]
     key_delimiter: Option<Delimiter>,
-    /// What divides records
+    /// Separator between records
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = delimiter_of, default_value = "\\n")]
     delimiter: Delimiter,
-    /// A header of every record; may be repeated
+    /// Header for all records; may be repeated
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
-    /// The partition of every record; chosen by the key if left out
+    /// Partition for all records [default: chosen by key]
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// The timestamp of every record: milliseconds since 1970, or 2026-11-21T09:00:00Z; now if left out
+    /// Timestamp for all records: milliseconds since 1970, or a time such as 2026-11-21T09:00:00Z
+    /// [default: now]
     #[arg(short = 'T', long, value_name = "TIME", value_parser = start::parse_time)]
     timestamp: Option<i64>,
-    /// An empty key or value is null: a tombstone in a compacted topic
+    /// Send empty keys and values as null; a null value is a tombstone in a compacted topic
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Each line is a JSON object as `klamm consume -o json` writes it
+    /// Read one JSON record per line, as written by `klamm consume -o json` or `kcat -J`
     #[arg(long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null"])]
     json: bool,
 
     /// Keep a leading byte-order mark, and do not convert UTF-16 input to UTF-8
     #[arg(long, conflicts_with = "json")]
     raw: bool,
-    /// How batches are packed
+    /// Compression codec
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Compression,
-    /// How many replicas must hold a record before it counts
+    /// Acknowledgements to wait for
     #[arg(short, long, value_name = "ACKS", default_value = "all")]
     acks: AcksArg,
-    /// Allow a record to be written twice when an answer is lost; implied by --acks 0 and 1
+    /// Disable idempotence, so retries may duplicate records; implied by --acks 0 and 1
     #[arg(long)]
     no_idempotence: bool,
-    /// How each delivery is written: text writes none, json one object per line
+    /// Delivery reports: text prints none, json prints one object per record
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -186,7 +187,8 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             }
         }
         drop(deliveries);
-        let delivered = outcome.await.map_err(|_| Failure::new("the deliveries were lost"))?;
+        let delivered =
+            outcome.await.map_err(|_| Failure::new("the delivery results are unknown"))?;
         if let (Err(_), Ok(count @ 1..)) = (&sent, &delivered) {
             output::note(format_args!("records sent before the error: {count}"));
         }

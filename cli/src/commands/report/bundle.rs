@@ -108,15 +108,16 @@ impl Bundle {
         let path = if is_here { Path::new(".").join(path) } else { path.to_owned() };
         disk.write_atomic(&path, &bytes).map_err(|error| {
             Failure::new(format!("cannot write {}: {error}", path.display()))
-                .hint("--to names another place")
+                .hint("choose another path with --to")
         })?;
         Ok(Written { contents: self.contents, bytes: bytes.len() })
     }
 
     fn readme(&self) -> String {
         let mut text = format!(
-            "A report on a cluster of Klamm, of {}.\n\n`klamm doctor --report FILE` says what is wrong with it; doctor.txt \
-             is what it said when this was made.\nSecrets were not read, and what may be one was hidden.\n\nWhat is in it:\n",
+            "Klamm support bundle, created at {}.\n\nRun `klamm doctor --report FILE` to diagnose \
+             it; doctor.txt has the findings at the time of creation.\nSecrets were not read, and \
+             values that look like secrets are redacted.\n\nContents:\n",
             output::time(self.now_ms)
         );
         for (path, bytes) in &self.contents {
@@ -124,7 +125,7 @@ impl Bundle {
             text.push_str(&format!("  {path}  {size}\n"));
         }
         if !self.missing.is_empty() {
-            text.push_str("\nWhat could not be had:\n");
+            text.push_str("\nCould not be collected:\n");
         }
         for missing in &self.missing {
             text.push_str(&format!("  {missing}\n"));
@@ -137,7 +138,7 @@ impl Bundle {
 pub(crate) fn facts_of(path: &Path) -> Result<Facts, Failure> {
     let failure = |why: &dyn std::fmt::Display| {
         Failure::new(format!("cannot read {}: {why}", path.display()))
-            .hint("it is to be a file that `klamm report` has written")
+            .hint("specify a support bundle created by `klamm report`")
     };
     let bytes = user_file::bytes(path, FACTS_BYTES_MAX).map_err(Failure::new)?;
     let bytes = match bytes.starts_with(&GZIP) {
@@ -159,7 +160,7 @@ fn unpacked(archive: &[u8]) -> io::Result<Vec<u8>> {
             return Ok(bytes);
         }
     }
-    Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no {FACTS} in it")))
+    Err(io::Error::new(io::ErrorKind::NotFound, format!("the archive does not contain {FACTS}")))
 }
 
 #[cfg(test)]
@@ -191,7 +192,7 @@ mod tests {
         let mut text = String::new();
         GzDecoder::new(&bytes[..]).read_to_string(&mut text).unwrap();
         assert!(text.contains("password=[hidden]") && !text.contains("hunter2"));
-        assert!(text.contains("What could not be had:\n  the groups: nobody answers"));
+        assert!(text.contains("Could not be collected:\n  the groups: nobody answers"));
     }
 
     #[test]
@@ -202,7 +203,7 @@ mod tests {
         for bytes in [&b"hello"[..], &GZIP] {
             world.disk.write_atomic(&path, bytes).unwrap();
             let failure = facts_of(&path).unwrap_err().to_string();
-            assert!(failure.contains("hint: it is to be a file that `klamm report`"), "{failure}");
+            assert!(failure.contains("hint: specify a support bundle"), "{failure}");
         }
     }
 }

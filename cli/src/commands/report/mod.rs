@@ -20,18 +20,19 @@ use bundle::Written;
 pub(crate) use bundle::{Bundle, facts_of};
 use redaction::{Redaction, numbered};
 
-/// Gather all that is needed to help from afar in one file.
+/// Create a support bundle.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "It has the metadata (topics, partitions, leaders, groups, votes), settings, metrics, and what `klamm doctor` \
-                  says; README.txt lists it. Records are not read, and what may be a secret is hidden. `kubectl klamm report` \
-                  adds resources, Events and logs."
+    after_help = "The bundle contains metadata (topics, partitions, leaders, groups, voters), \
+                  settings, metrics and the findings of `klamm doctor`, listed in its README.txt. \
+                  It contains no records, and values that look like secrets are redacted. \
+                  `kubectl klamm report` adds resources, Events and logs."
 )]
 pub(crate) struct ReportArgs {
-    /// Where it is written [default: klamm-report-TIME.tar.gz]
+    /// Output file [default: klamm-report-TIME.tar.gz]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Call topics and groups by numbers, in the order of the alphabet
+    /// Replace topic and group names with numbers, in alphabetical order
     #[arg(long)]
     redact_names: bool,
     #[command(flatten)]
@@ -45,7 +46,7 @@ pub(crate) fn run(args: &ReportArgs) -> Result<(), Failure> {
     for (id, page) in pages {
         bundle.text(&format!("metrics/broker-{id}.txt"), &page)?;
     }
-    bundle.lack("logs", &"they are where the brokers write them: `klamm broker` to standard error");
+    bundle.lack("logs", &"collect them from the standard error of `klamm broker`");
     args.end(bundle, &facts)
 }
 
@@ -88,7 +89,7 @@ impl ReportArgs {
             output::note(format_args!("  {name}  {}", size_of(*size)));
         }
         output::note(format_args!(
-            "{} files, {}; have a look before you give it away",
+            "{} files, {}; review the bundle before sharing it",
             contents.len(),
             size_of(bytes)
         ));

@@ -7,11 +7,11 @@ use crate::output::{self, Table};
 /// A text of some tables.
 pub(super) fn metadata(facts: &Facts) -> String {
     let lease = facts.lease.as_ref();
-    let lease = lease.map(|it| format!("{} has it for broker {}", it.holder, it.broker));
+    let lease = lease.map(|it| format!("held by {} for broker {}", it.holder, it.broker));
     let mut lines = vec![
         format!("cluster {}, at {}", facts.cluster_id, output::time(facts.at_ms)),
         format!("controller: {}", facts.controller.map_or("none".to_owned(), |id| id.to_string())),
-        format!("disruption lease: {}", lease.as_deref().unwrap_or("nobody has it")),
+        format!("disruption lease: {}", lease.as_deref().unwrap_or("not held")),
     ];
     for table in [brokers(facts), voters(facts), features(facts), partitions(facts), groups(facts)]
     {
@@ -34,8 +34,9 @@ pub(super) fn metadata(facts: &Facts) -> String {
 }
 
 fn brokers(facts: &Facts) -> Table {
-    let mut table =
-        Table::new(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "IN SYNC", "LOGS"]);
+    let mut table = Table::new(&[
+        "BROKER", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS", "IN SYNC", "LOGS",
+    ]);
     for row in rows::brokers(facts) {
         let of = &facts.brokers[&row.id];
         table.row([
@@ -53,7 +54,7 @@ fn brokers(facts: &Facts) -> Table {
 }
 
 fn voters(facts: &Facts) -> Table {
-    let mut table = Table::new(&["VOTER", "LACKS", "SILENT MS"]);
+    let mut table = Table::new(&["VOTER", "LAG", "LAST CONTACT MS"]);
     for voter in &facts.voters {
         table.row([voter.id.to_string(), number(voter.lacks), number(voter.silent_ms)]);
     }
@@ -61,7 +62,7 @@ fn voters(facts: &Facts) -> Table {
 }
 
 fn features(facts: &Facts) -> Table {
-    let mut table = Table::new(&["FEATURE", "FINALIZED", "NEWEST OF ALL"]);
+    let mut table = Table::new(&["FEATURE", "FINALIZED", "HIGHEST COMMON"]);
     for (name, levels) in &facts.features {
         let newest = levels.newest_of_all.map_or("none".to_owned(), |level| level.to_string());
         table.row([name.clone(), levels.finalized.to_string(), newest]);

@@ -19,12 +19,12 @@ const BELOW: usize = 2;
 /// What is shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum View {
-    /// Who carries what
+    /// Load and disk usage per broker
     #[default]
     Brokers,
-    /// What comes, and what is read of it
+    /// Throughput and size per topic
     Topics,
-    /// Who reads, and who is behind
+    /// Throughput and lag per consumer group
     Groups,
 }
 
@@ -110,7 +110,7 @@ impl Desk {
         let by = sheet.heading().get(self.column).copied().unwrap_or_default();
         let rest = sheet.len().saturating_sub(self.first + room);
         let rest = if rest > 0 { format!(", {rest} more below") } else { String::new() };
-        shown.push(Line::from(format!("by {by}{rest}")));
+        shown.push(Line::from(format!("sorted by {by}{rest}")));
         shown.extend(troubles);
         shown.push(Line::from(KEYS.to_owned()));
         shown
@@ -193,7 +193,7 @@ mod tests {
             assert!(lines.last().is_some_and(|line| line.text.contains("q quit")));
         }
         let topics = Desk::new(View::Topics).lines(&facts, None, size);
-        assert_eq!(topics[topics.len() - 2].text, "by TOPIC, 82 more below");
+        assert_eq!(topics[topics.len() - 2].text, "sorted by TOPIC, 82 more below");
     }
 
     #[test]

@@ -36,25 +36,27 @@ const REST: u32 = 4;
 /// stand still in between.
 const RATES_OVER: Duration = Duration::from_secs(10);
 
-/// Show live what brokers, topics and groups do.
+/// Show live activity of brokers, topics and groups.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "IN/S are records that come, OUT/S those that groups have read and committed: of the last ten seconds, \
-                  or with --once of the time of --every. SYNC is how many of a hundred replicas are in sync, SLOWEST \
-                  where a group has most left to read, and who reads there. * is the active controller. Without a \
-                  terminal, or with -o json, all is written once."
+    after_help = "IN/S is records produced per second and OUT/S is records committed by groups \
+                  per second, averaged over ten seconds, or over --every with --once. REPL counts replicas. \
+                  SYNC is the \
+                  percentage of replicas in sync. SLOWEST is the partition with the most lag, and \
+                  its consumer. * marks the active controller. Without a terminal, or with -o \
+                  json, the output is printed once."
 )]
 pub(crate) struct TopArgs {
-    /// What is shown first
+    /// Initial view
     #[arg(default_value = "brokers")]
     view: View,
-    /// Write all of it once, and end
+    /// Print all views once and exit
     #[arg(long)]
     once: bool,
-    /// The time between two looks
+    /// Refresh interval
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = session::duration)]
     every: Duration,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -144,7 +146,8 @@ impl Looks {
 /// Draws, and does what keys say, until one says to end.
 async fn show(looks: &Looks, view: View) -> Result<(), Failure> {
     let cannot = |error| {
-        Failure::new(format!("cannot read the keyboard: {error}")).hint("--once does without")
+        Failure::new(format!("cannot read the keyboard: {error}"))
+            .hint("use --once for non-interactive output")
     };
     let keys = Keys::take().map_err(cannot)?;
     let (mut screen, mut desk) = (Screen::default(), Desk::new(view));
@@ -180,6 +183,6 @@ fn write(facts: &Facts, format: Format) -> Result<(), Failure> {
             sheet.part(0, sheet.len()).0.print()?;
         }
     }
-    facts.unknown.iter().for_each(|it| output::note(format_args!("not known: {it}")));
+    facts.unknown.iter().for_each(|it| output::note(format_args!("could not check {it}")));
     Ok(())
 }

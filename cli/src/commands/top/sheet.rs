@@ -61,11 +61,11 @@ fn records(count: f64) -> String {
 
 /// The brokers.
 pub(super) fn brokers(facts: &Facts) -> Sheet {
-    let heading = &["BROKER", "STATE", "LEADS", "HOLDS", "SYNC", "IN/S", "OUT/S", "LOGS", "DISK"];
+    let heading = &["BROKER", "STATE", "LEADS", "REPL", "SYNC", "IN/S", "OUT/S", "LOGS", "DISK"];
     let row = |row: BrokerRow| {
         let id = if row.controller { format!("{} *", row.id) } else { row.id.to_string() };
         // What a controller of its own does; the word itself is too long here.
-        let state = if row.state == "controller" { "votes" } else { row.state };
+        let state = if row.state == "controller" { "voter" } else { row.state };
         let cells = vec![
             number(id, f64::from(row.id)),
             word(state),
@@ -109,7 +109,7 @@ pub(super) fn groups(facts: &Facts) -> Sheet {
         // Kafka has a longer word for each half of it.
         let state = if row.state.ends_with("Rebalance") { "Rebalance" } else { &row.state };
         let slowest = row.slowest.as_ref().map(|slowest| {
-            let reader = slowest.client_id.as_deref().unwrap_or("nobody");
+            let reader = slowest.client_id.as_deref().unwrap_or("(none)");
             format!("{}-{} {reader}", slowest.topic, slowest.partition)
         });
         // Who reads nothing of what is there has stopped, if there was time to commit.

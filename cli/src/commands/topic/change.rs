@@ -15,22 +15,22 @@ use crate::{output, session};
 /// Create topics.
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true)]
     topics: Vec<String>,
-    /// How many partitions; the brokers' num.partitions if left out
+    /// Number of partitions [default: the brokers' num.partitions]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many replicas; the brokers' default.replication.factor if left out
+    /// Replication factor [default: the brokers' default.replication.factor]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// A setting, for example retention.ms=3600000; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = session::key_value)]
     config: Vec<(String, String)>,
-    /// Succeed if a topic exists already
+    /// Succeed if a topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only say whether it could be done
+    /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
                 configs: configs.clone(),
             };
             match admin.create_topic(&new, args.dry_run).await {
-                Ok(_) if args.dry_run => output::line(format_args!("{name} could be created"))?,
+                Ok(_) if args.dry_run => output::line(format_args!("{name} would be created"))?,
                 Ok(created) => output::line(format_args!(
                     "created {name}: {} partitions, {} replicas",
                     created.partitions, created.replicas
@@ -58,7 +58,7 @@ pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
                     if args.if_not_exists
                         && error.code() == Some(wire::ErrorCode::TopicAlreadyExists) =>
                 {
-                    output::line(format_args!("{name} exists already"))?;
+                    output::line(format_args!("{name} already exists"))?;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -70,17 +70,17 @@ pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
 /// Change a topic's settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct AlterArgs {
-    /// The topic's name
+    /// Topic name
     topic: String,
-    /// Set this; may be repeated
+    /// Setting to change; may be repeated
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = session::key_value)]
     set: Vec<(String, String)>,
-    /// Go back to the default of this setting; may be repeated
+    /// Setting to reset to its default; may be repeated
     #[arg(short, long, value_name = "KEY")]
     unset: Vec<String>,
     #[command(flatten)]
     confirmation: Confirmation,
-    /// Only say whether it could be done
+    /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -97,7 +97,9 @@ pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
         }
     }
     if changes.is_empty() {
-        return Err(Failure::usage("nothing to change").hint("--config KEY=VALUE, or --unset KEY"));
+        return Err(
+            Failure::usage("nothing to change").hint("use --config KEY=VALUE or --unset KEY")
+        );
     }
     if !args.dry_run && changes.contains_key("cleanup.policy") {
         args.confirmation.check(&args.topic, "changing its cleanup policy")?;
@@ -105,20 +107,20 @@ pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
     session::run(async {
         let resource = ConfigResource::Topic(args.topic.clone());
         session::admin(&args.connect).alter_configs(&resource, &changes, args.dry_run).await?;
-        let done = if args.dry_run { "could be altered" } else { "altered" };
+        let done = if args.dry_run { "would be altered" } else { "altered" };
         output::line(format_args!("{} {done}", args.topic))
     })
 }
 
-/// Give a topic more partitions.
+/// Add partitions to a topic.
 #[derive(Debug, clap::Args)]
 pub(super) struct AddPartitionsArgs {
-    /// The topic's name
+    /// Topic name
     topic: String,
-    /// How many it shall have afterwards
+    /// New total number of partitions
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     to: i32,
-    /// Only say whether it could be done
+    /// Validate the change without applying it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -129,7 +131,7 @@ pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect);
         admin.create_partitions(&args.topic, args.to, args.dry_run).await?;
-        let done = if args.dry_run { "could have" } else { "has" };
+        let done = if args.dry_run { "would have" } else { "has" };
         output::line(format_args!("{} {done} {} partitions", args.topic, args.to))
     })
 }
@@ -137,9 +139,9 @@ pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
 /// Delete a topic's oldest records.
 #[derive(Debug, clap::Args)]
 pub(super) struct TrimArgs {
-    /// The topic's name
+    /// Topic name
     topic: String,
-    /// Delete what is before this: end, an offset, or @TIME
+    /// Delete records before this position: end, an offset, or @TIME
     #[arg(long, value_name = "WHERE", value_parser = start::parse)]
     before: start::Start,
     /// Only these partitions, separated by commas
@@ -161,13 +163,15 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
         for (partition, offset) in &before {
             let end = ends.get(partition).map_or(0, |end| end.offset);
             if *offset > end {
-                return Err(Failure::new(format!("{partition} ends at {end}, before {offset}"))
-                    .hint("`klamm topic describe` shows the offsets that there are"));
+                return Err(Failure::new(format!(
+                    "offset {offset} is past the end of {partition}, which is {end}"
+                ))
+                .hint("`klamm topic describe` shows the valid offset range"));
             }
         }
         let starts: BTreeMap<TopicPartition, i64> = admin.delete_records(&before).await?;
         for (partition, start) in starts {
-            output::line(format_args!("{partition} begins at {start}"))?;
+            output::line(format_args!("{partition} now starts at offset {start}"))?;
         }
         Ok(())
     })
@@ -176,7 +180,7 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
 /// Delete topics and their records.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true)]
     topics: Vec<String>,
     /// Succeed if a topic does not exist
@@ -200,7 +204,7 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
                     if args.if_exists
                         && error.code() == Some(wire::ErrorCode::UnknownTopicOrPartition) =>
                 {
-                    output::line(format_args!("there is no {name}"))?;
+                    output::line(format_args!("topic {name} does not exist"))?;
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -14,12 +14,12 @@ use crate::session;
 /// Show a topic's partitions, offsets and settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct DescribeArgs {
-    /// The topic's name
+    /// Topic name
     topic: String,
-    /// All settings, not only those that differ from their default
+    /// Include settings that have their default value
     #[arg(short, long)]
     all: bool,
-    /// How it is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]
@@ -70,8 +70,8 @@ async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
     let admin = session::admin(&args.connect);
     let metadata = admin.topics(Some(std::slice::from_ref(&args.topic))).await?;
     let topic = metadata.topics.get(&args.topic).ok_or_else(|| {
-        Failure::new(format!("there is no topic {}", args.topic))
-            .hint("`klamm topic list` shows what there is; `klamm topic create` makes one")
+        Failure::new(format!("topic {} does not exist", args.topic))
+            .hint("list topics with `klamm topic list`, or create one with `klamm topic create`")
     })?;
     let of: BTreeSet<_> =
         topic.partitions.keys().map(|index| TopicPartition::new(&args.topic, *index)).collect();

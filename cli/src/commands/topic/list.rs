@@ -13,10 +13,10 @@ use crate::session;
 /// List topics with their size.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// Kafka's own topics as well, such as __consumer_offsets
+    /// Include internal topics such as __consumer_offsets
     #[arg(short, long)]
     internal: bool,
-    /// How the list is written
+    /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
     #[command(flatten)]

@@ -16,7 +16,7 @@ mod replicas;
 
 pub(crate) use list::{gather, table};
 
-/// List, describe, create, alter, grow, move and delete topics.
+/// List, describe, create, alter, reassign and delete topics.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopicArgs {
     #[command(subcommand)]
@@ -34,13 +34,13 @@ enum TopicCommand {
     Create(change::CreateArgs),
     /// Change a topic's settings
     Alter(change::AlterArgs),
-    /// Give a topic more partitions
+    /// Add partitions to a topic
     AddPartitions(change::AddPartitionsArgs),
-    /// Give each partition of a topic more replicas, or fewer
+    /// Change a topic's replication factor
     SetReplicas(replicas::SetReplicasArgs),
     /// Move replicas to other brokers
     Reassign(replicas::ReassignArgs),
-    /// Have preferred leaders lead again
+    /// Elect preferred leaders, or force an unclean election
     ElectLeaders(replicas::ElectLeadersArgs),
     /// Delete a topic's oldest records
     Trim(change::TrimArgs),

@@ -16,14 +16,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Move replicas to other brokers.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "It goes on when this command has ended; clients need not be stopped.")]
+#[command(after_help = "The reassignment continues after this command exits. Clients can keep \
+                        running.")]
 pub(super) struct ReassignArgs {
-    /// The topic's name
+    /// Topic name
     topic: String,
-    /// The brokers that shall hold each partition, separated by commas, preferred leader first
+    /// Broker ids for each partition's replicas, separated by commas, preferred leader first
     #[arg(long, value_name = "IDS", value_delimiter = ',', required_unless_present = "cancel")]
     to: Vec<i32>,
-    /// Take moves back that are under way: replicas go back to where they were
+    /// Cancel reassignments in progress and restore the previous replicas
     #[arg(long, conflicts_with = "to")]
     cancel: bool,
     /// Only these partitions, separated by commas
@@ -35,19 +36,20 @@ pub(super) struct ReassignArgs {
     connect: Connect,
 }
 
-/// Give each partition of a topic more replicas, or fewer.
+/// Change a topic's replication factor.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "New replicas go to brokers that are up and hold the fewest, in other racks if there \
-                        are; those go that are not in sync, then those of the fullest brokers."
+    after_help = "New replicas go to the running brokers with the fewest replicas, in other racks \
+                  where possible. Out-of-sync replicas are removed first, then those on the \
+                  fullest brokers."
 )]
 pub(super) struct SetReplicasArgs {
-    /// The topic's name
+    /// Topic name
     topic: String,
-    /// How many replicas each partition shall have
+    /// New replication factor
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     to: u16,
-    /// Only show what would move
+    /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -56,15 +58,16 @@ pub(super) struct SetReplicasArgs {
     connect: Connect,
 }
 
-/// Have preferred leaders lead again.
+/// Elect preferred leaders, or force an unclean election.
 #[derive(Debug, clap::Args)]
 pub(super) struct ElectLeadersArgs {
-    /// The topic's name; all topics if left out
+    /// Topic name [default: all topics]
     topic: Option<String>,
     /// Only these partitions, separated by commas
     #[arg(short, long, value_name = "PARTITIONS", value_delimiter = ',', requires = "topic")]
     partition: Vec<i32>,
-    /// Where nobody leads, elect the first replica that is there. Records that it lacks are lost
+    /// For partitions without a leader, elect the first available replica. Records that it does not
+    /// have are lost
     #[arg(long, requires = "topic")]
     unclean: bool,
     #[command(flatten)]
@@ -84,7 +87,7 @@ pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
         let to = (!args.cancel).then(|| args.to.clone());
         let moves: Moves = of.into_iter().map(|partition| (partition, to.clone())).collect();
         if moves.is_empty() {
-            return output::line(format_args!("nothing of {} moves", args.topic));
+            return output::line(format_args!("no reassignment of {} is in progress", args.topic));
         }
         begin(&admin, &moves, &args.wait).await
     })
@@ -96,20 +99,21 @@ pub(super) fn set_replicas(args: &SetReplicasArgs) -> Result<(), Failure> {
         let names = [args.topic.clone()];
         let metadata = admin.topics(Some(&names)).await?;
         let topic = metadata.topics.get(&args.topic).ok_or_else(|| {
-            Failure::new(format!("there is no topic {}", args.topic))
-                .hint("`klamm topic list` shows what there is")
+            Failure::new(format!("topic {} does not exist", args.topic))
+                .hint("list the topics with `klamm topic list`")
         })?;
         let brokers = admin.describe_brokers().await?;
         let moves = admin.list_moves().await?;
         let to = usize::from(args.to);
         let placed = placement::place(&args.topic, topic, &moves, &brokers, to);
         let placed = placed.map_err(|error| {
-            Failure::new(error.to_string()).hint("ask for fewer, or see `klamm cluster brokers`")
+            Failure::new(error.to_string())
+                .hint("request fewer replicas, or check `klamm cluster brokers`")
         })?;
         let moves: Moves =
             placed.into_iter().map(|(partition, to)| (partition, Some(to))).collect();
         if moves.is_empty() {
-            return output::line(format_args!("{} has {} replicas already", args.topic, args.to));
+            return output::line(format_args!("{} already has {} replicas", args.topic, args.to));
         }
         if args.dry_run {
             return moves.iter().try_for_each(|(partition, to)| line(partition, to.as_deref()));
@@ -126,7 +130,7 @@ async fn begin(admin: &Admin, moves: &Moves, wait: &Wait) -> Result<(), Failure>
 
 fn line(partition: &TopicPartition, to: Option<&[i32]>) -> Result<(), Failure> {
     match to {
-        None => output::line(format_args!("{partition} goes back to where it was")),
+        None => output::line(format_args!("cancelled the reassignment of {partition}")),
         Some(to) => {
             let to = to.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
             output::line(format_args!("{partition} moves to {to}"))
@@ -146,7 +150,11 @@ fn told(
     let Some(first) = failures.next() else { return Ok(()) };
     let more = failures.count();
     let failure = Failure::from(first.clone());
-    Err(if more > 0 { failure.hint(format!("{more} more failed as well")) } else { failure })
+    Err(if more > 0 {
+        failure.hint(format!("{more} more partitions also failed"))
+    } else {
+        failure
+    })
 }
 
 async fn done(admin: &Admin, moves: &Moves, within: Duration) -> Result<(), Failure> {
@@ -156,14 +164,14 @@ async fn done(admin: &Admin, moves: &Moves, within: Duration) -> Result<(), Fail
         let moving: BTreeSet<TopicPartition> = admin.list_moves().await?.into_keys().collect();
         let left = moves.keys().filter(|partition| moving.contains(partition)).count();
         if left == 0 {
-            return output::line(format_args!(
-                "{} partitions are where they shall be",
-                moves.len()
-            ));
+            return output::line(format_args!("reassigned {} partitions", moves.len()));
         }
         if clock.tick() >= until {
-            return Err(Failure::new(format!("{left} partitions move still"))
-                .hint("it goes on; `klamm topic reassign TOPIC --cancel` takes it back"));
+            return Err(Failure::new(format!("timed out with {left} partitions still moving"))
+                .hint(
+                    "the reassignment continues in the background; cancel it with `klamm topic \
+                     reassign TOPIC --cancel`",
+                ));
         }
         clock.sleep(LOOK_EVERY).await;
     }
@@ -185,7 +193,7 @@ pub(super) fn elect_leaders(args: &ElectLeadersArgs) -> Result<(), Failure> {
             |error: &client::Error| error.code() == Some(wire::ErrorCode::ElectionNotNeeded);
         results.retain(|_, result| !result.as_ref().is_err_and(is_needless));
         if results.is_empty() {
-            return output::line("nothing to elect");
+            return output::line("no election is needed");
         }
         told(&results, |partition| output::line(format_args!("{partition} has a new leader")))
     })

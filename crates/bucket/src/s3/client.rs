@@ -98,8 +98,7 @@ impl Access {
         let found = Box::pin(found.load()).await;
         if found.region().is_none() {
             return Err(BucketError::Refused(
-                "it is not known in which region the bucket is; hint: set klamm.tier.region"
-                    .to_owned(),
+                "the region of the bucket is unknown; hint: set klamm.tier.region".to_owned(),
             ));
         }
         let retries = RetryPartition::custom("tier").token_bucket(
@@ -184,7 +183,7 @@ fn check(file: &Path, pem: &[u8]) -> Result<(), BucketError> {
         store.add(certificate).map_err(|error| no_authorities(file, &error.to_string()))?;
     }
     match store.is_empty() {
-        true => Err(no_authorities(file, "there is no certificate in it")),
+        true => Err(no_authorities(file, "the file contains no certificate")),
         false => Ok(()),
     }
 }
@@ -192,6 +191,7 @@ fn check(file: &Path, pem: &[u8]) -> Result<(), BucketError> {
 fn no_authorities(file: &Path, why: &str) -> BucketError {
     let file = file.display();
     BucketError::Refused(format!(
-        "{file}: {why}; hint: klamm.tier.ca.file has certificates in PEM, -----BEGIN CERTIFICATE-----"
+        "{file}: {why}; hint: klamm.tier.ca.file must contain PEM certificates, starting with \
+         -----BEGIN CERTIFICATE-----"
     ))
 }

@@ -36,10 +36,7 @@ impl Store {
 
     /// The error of an answer that ended too soon.
     pub(super) fn cut(&self, error: &(dyn Error + 'static)) -> BucketError {
-        BucketError::Unavailable(format!(
-            "{self} has not sent all that it began to: {}",
-            words(error)
-        ))
+        BucketError::Unavailable(format!("incomplete response from {self}: {}", words(error)))
     }
 
     fn refusal(&self, said: &Said<'_>, right: &str, key: &str) -> BucketError {
@@ -48,26 +45,30 @@ impl Store {
             |cause: String, hint: &str| BucketError::Refused(format!("{cause}; hint: {hint}"));
         match said.code {
             "NoSuchKey" => BucketError::NotFound(key.to_owned()),
-            "NoSuchUpload" => BucketError::NotFound(format!("{key}: its upload was given up")),
+            "NoSuchUpload" => {
+                BucketError::NotFound(format!("{key}: the multipart upload was aborted"))
+            }
             "InvalidRange" => {
-                BucketError::NotFound(format!("{key} ends before what was asked for"))
+                BucketError::NotFound(format!("{key} is shorter than the requested range"))
             }
             "PreconditionFailed" => BucketError::Conflict(key.to_owned()),
             "NoSuchBucket" => refused(
                 format!("{self} has no bucket {name}"),
                 "create it, or correct klamm.tier.bucket",
             ),
-            "InvalidAccessKeyId" => {
-                refused(format!("{self} does not know the access key id"), &self.correct(KEY_ID))
-            }
+            "InvalidAccessKeyId" => refused(
+                format!("{self} does not recognize the access key id"),
+                &self.correct(KEY_ID),
+            ),
             "SignatureDoesNotMatch" => refused(
                 format!(
-                    "{self} refuses the signature: this is not the secret of the access key id"
+                    "{self} rejected the signature: the secret key does not match the access key \
+                     id"
                 ),
                 &self.correct(SECRET_KEY),
             ),
             "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => refused(
-                format!("{self} does not take the session token any more"),
+                format!("{self} rejected the session token as expired or invalid"),
                 &self.correct("the credentials"),
             ),
             "AccessDenied" if said.message.contains("kms:") => refused(
@@ -80,7 +81,7 @@ impl Store {
             ),
             "RequestTimeTooSkewed" | "RequestExpired" => refused(
                 format!("the clock of this machine and that of {self} are too far apart"),
-                "set the one that is wrong, and keep both right by NTP",
+                "synchronize both clocks with NTP",
             ),
             "AuthorizationHeaderMalformed"
             | "PermanentRedirect"
@@ -89,18 +90,20 @@ impl Store {
                 "correct klamm.tier.region",
             ),
             "InvalidBucketName" => {
-                refused(format!("no bucket is called {name}"), "correct klamm.tier.bucket")
+                refused(format!("invalid bucket name {name}"), "correct klamm.tier.bucket")
             }
             "NotImplemented" | "MethodNotAllowed" => refused(
-                format!("{self} cannot do what {right} is needed for: {said}"),
-                "use a store that can",
+                format!("{self} does not support the {right} request: {said}"),
+                "use an object store that supports it",
             ),
             _ => match said.status {
                 412 => BucketError::Conflict(key.to_owned()),
                 // Others write the same object; or the store has trouble, or more to do than it can.
-                409 | 429 | 500.. => BucketError::Unavailable(format!("{self} has failed: {said}")),
+                409 | 429 | 500.. => {
+                    BucketError::Unavailable(format!("request to {self} failed: {said}"))
+                }
                 _ if said.code.is_empty() => refused(
-                    format!("{self} does not answer as an S3 store does: {said}"),
+                    format!("{self} did not return an S3 response: {said}"),
                     "correct klamm.tier.endpoint",
                 ),
                 // What was sent came as something else, or too slowly.
@@ -109,11 +112,13 @@ impl Store {
                     "BadDigest" | "XAmzContentSHA256Mismatch" | "RequestTimeout"
                 ) =>
                 {
-                    BucketError::Unavailable(format!("{self} has not got what was sent: {said}"))
+                    BucketError::Unavailable(format!(
+                        "{self} received corrupt or incomplete data: {said}"
+                    ))
                 }
                 _ => refused(
-                    format!("{self} refuses a request for {right}: {said}"),
-                    "see what its documentation says of that",
+                    format!("{self} rejected the {right} request: {said}"),
+                    "look up this error code in the store's documentation",
                 ),
             },
         }
@@ -134,7 +139,7 @@ impl Store {
             _ => false,
         };
         if is_late {
-            return BucketError::Unavailable(format!("{self} has not answered in time"));
+            return BucketError::Unavailable(format!("request to {self} timed out"));
         }
         let causes = || causes(error);
         if let Some(error) = causes().find_map(|it| it.downcast_ref::<CredentialsError>()) {
@@ -146,7 +151,7 @@ impl Store {
         // What the resolver says has no kind of its own.
         if causes().any(|it| it.to_string() == "dns error") {
             return BucketError::Unavailable(format!(
-                "nobody knows the address of {self}: {}; hint: correct klamm.tier.endpoint, or see whether the name server answers",
+                "cannot resolve {self}: {}; hint: correct klamm.tier.endpoint, or check DNS",
                 words(error),
             ));
         }
@@ -154,10 +159,11 @@ impl Store {
         BucketError::Unavailable(match kind {
             Some(io::ErrorKind::ConnectionRefused) => {
                 format!(
-                    "nobody listens at {self}; hint: start the store, or correct klamm.tier.endpoint"
+                    "connection to {self} refused; hint: start the store, or correct \
+                     klamm.tier.endpoint or the proxy variables"
                 )
             }
-            _ => format!("no answer from {self}: {}", words(error)),
+            _ => format!("no response from {self}: {}", words(error)),
         })
     }
 
@@ -169,7 +175,8 @@ impl Store {
             }
             CredentialsError::CredentialsNotLoaded(_)
             | CredentialsError::InvalidConfiguration(_) => BucketError::Refused(format!(
-                "there are no credentials for {self}: {}; hint: set klamm.tier.credentials.dir, or give the broker a role",
+                "no credentials found for {self}: {}; hint: set klamm.tier.credentials.dir, or \
+                 give the broker an IAM role",
                 words(error),
             )),
             _ => BucketError::Unavailable(format!("no credentials for {self}: {}", words(error))),
@@ -180,14 +187,14 @@ impl Store {
         use CertificateError as Bad;
         let (cause, hint) = match error {
             rustls::Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => (
-                "nobody who is trusted vouches for it".to_owned(),
-                "say in klamm.tier.ca.file who may vouch for it",
+                "its certificate is not signed by a trusted authority".to_owned(),
+                "put its CA certificate in klamm.tier.ca.file",
             ),
             rustls::Error::InvalidCertificate(
                 Bad::NotValidForName | Bad::NotValidForNameContext { .. },
             ) => (
-                "its certificate is for other names".to_owned(),
-                "call it by one of those in klamm.tier.endpoint",
+                "its certificate does not match the host name".to_owned(),
+                "use a name from the certificate in klamm.tier.endpoint",
             ),
             rustls::Error::InvalidCertificate(
                 Bad::Expired
@@ -195,8 +202,8 @@ impl Store {
                 | Bad::NotValidYet
                 | Bad::NotValidYetContext { .. },
             ) => (
-                "its certificate is not valid at this time".to_owned(),
-                "renew it, or set the clock of this machine",
+                "its certificate is expired or not yet valid".to_owned(),
+                "renew it, or correct the clock of this machine",
             ),
             // rustls has no variant for this error of its verifier.
             rustls::Error::InvalidCertificate(Bad::Other(other))
@@ -209,11 +216,11 @@ impl Store {
                 )
             }
             rustls::Error::InvalidMessage(_) => {
-                ("it does not speak TLS".to_owned(), "begin klamm.tier.endpoint with http://")
+                ("the endpoint does not use TLS".to_owned(), "use http:// in klamm.tier.endpoint")
             }
-            other => (other.to_string(), "see how its TLS is set up"),
+            other => (other.to_string(), "check the store's TLS configuration"),
         };
-        BucketError::Refused(format!("no safe connection to {self}: {cause}; hint: {hint}"))
+        BucketError::Refused(format!("TLS connection to {self} failed: {cause}; hint: {hint}"))
     }
 }
 
@@ -314,19 +321,19 @@ mod tests {
             NoSuchKey: no object: a/key
             PreconditionFailed: object exists or has changed: a/key
             NoSuchBucket: https://s3.example has no bucket tier; hint: create it, or correct klamm.tier.bucket
-            InvalidAccessKeyId: https://s3.example does not know the access key id; hint: correct AWS_ACCESS_KEY_ID in /run/keys
-            SignatureDoesNotMatch: https://s3.example refuses the signature: this is not the secret of the access key id; hint: correct AWS_SECRET_ACCESS_KEY in /run/keys
-            ExpiredToken: https://s3.example does not take the session token any more; hint: correct the credentials in /run/keys
-            AccessDenied: https://s3.example does not permit s3:PutObject on the bucket tier; hint: permit it to the owner of the credentials, or use others
-            RequestTimeTooSkewed: the clock of this machine and that of https://s3.example are too far apart; hint: set the one that is wrong, and keep both right by NTP
+            InvalidAccessKeyId: https://s3.example does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID in /run/keys
+            SignatureDoesNotMatch: https://s3.example rejected the signature: the secret key does not match the access key id; hint: correct AWS_SECRET_ACCESS_KEY in /run/keys
+            ExpiredToken: https://s3.example rejected the session token as expired or invalid; hint: correct the credentials in /run/keys
+            AccessDenied: https://s3.example does not permit s3:PutObject on the bucket tier: AccessDenied, MESSAGE; hint: grant that permission to the credentials, or use other credentials
+            RequestTimeTooSkewed: the clock of this machine and that of https://s3.example are too far apart; hint: synchronize both clocks with NTP
             AuthorizationHeaderMalformed: the bucket tier is in another region: AuthorizationHeaderMalformed, MESSAGE; hint: correct klamm.tier.region
-            NotImplemented: https://s3.example cannot do what s3:PutObject is needed for: NotImplemented, MESSAGE; hint: use a store that can
-            ConditionalRequestConflict: bucket unavailable: https://s3.example has failed: ConditionalRequestConflict, MESSAGE
-            SlowDown: bucket unavailable: https://s3.example has failed: SlowDown, MESSAGE
-            BadDigest: bucket unavailable: https://s3.example has not got what was sent: BadDigest, MESSAGE
-            EntityTooLarge: https://s3.example refuses a request for s3:PutObject: EntityTooLarge, MESSAGE; hint: see what its documentation says of that
-            : bucket unavailable: https://s3.example has failed: status 502
-            : https://s3.example does not answer as an S3 store does: status 404; hint: correct klamm.tier.endpoint
+            NotImplemented: https://s3.example does not support the s3:PutObject request: NotImplemented, MESSAGE; hint: use an object store that supports it
+            ConditionalRequestConflict: bucket unavailable: request to https://s3.example failed: ConditionalRequestConflict, MESSAGE
+            SlowDown: bucket unavailable: request to https://s3.example failed: SlowDown, MESSAGE
+            BadDigest: bucket unavailable: https://s3.example received corrupt or incomplete data: BadDigest, MESSAGE
+            EntityTooLarge: https://s3.example rejected the s3:PutObject request: EntityTooLarge, MESSAGE; hint: look up this error code in the store's documentation
+            : bucket unavailable: request to https://s3.example failed: status 502
+            : https://s3.example did not return an S3 response: status 404; hint: correct klamm.tier.endpoint
         "#]]
         .assert_eq(&told);
     }
@@ -337,7 +344,7 @@ mod tests {
         let error = store(&[]).refusal(&said, "s3:GetObject", "a/key");
         assert_eq!(
             error.to_string(),
-            "Amazon S3 does not know the access key id; hint: correct AWS_ACCESS_KEY_ID, or set klamm.tier.credentials.dir"
+            "Amazon S3 does not recognize the access key id; hint: correct AWS_ACCESS_KEY_ID, or set klamm.tier.credentials.dir"
         );
     }
 

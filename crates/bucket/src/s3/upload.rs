@@ -116,9 +116,9 @@ async fn begin(store: &Store, client: &Client, key: &str) -> Result<String, Buck
     let create = create.set_checksum_algorithm(sums);
     let created = create.send().await;
     let created = created.map_err(|error| store.explain(&error, "s3:PutObject", key))?;
-    created.upload_id.ok_or_else(|| {
-        BucketError::Unavailable(format!("{store} has not said how it calls an upload"))
-    })
+    created
+        .upload_id
+        .ok_or_else(|| BucketError::Unavailable(format!("{store} returned no upload id")))
 }
 
 /// Sends a part and its number; `None` if the store does not know the upload any more.

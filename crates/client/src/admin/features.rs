@@ -106,7 +106,7 @@ impl Admin {
         self.cluster
             .retry(async || {
                 let answer = self.cluster.ask_any(&body).await?;
-                let about = || "nothing was finalized".to_owned();
+                let about = || "feature update failed".to_owned();
                 Error::check(answer.error_code, about, answer.error_message.as_ref())
             })
             .await

@@ -7,7 +7,7 @@ use crate::{PartitionMetadata, TopicMetadata, TopicPartition};
 
 /// Fewer brokers take replicas than a partition shall have: so many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} brokers take replicas")]
+#[error("only {0} brokers can accept replicas")]
 pub struct TooFewBrokers(pub usize);
 
 /// Which partitions of the topic `name` have to move where, so that each has `count` replicas. New ones go to brokers

@@ -57,7 +57,7 @@ impl Admin {
             listeners: vec![Listener { name, host: host.into(), port, ..Default::default() }],
             ..Default::default()
         };
-        let about = || format!("a vote for broker {id}");
+        let about = || format!("adding broker {id} as a voter");
         self.cluster
             .retry(async || {
                 // The answer to the last try may have been lost.
@@ -75,7 +75,7 @@ impl Admin {
     /// # Errors
     /// When it is the last one, or nobody answers.
     pub async fn remove_voter(&self, id: i32) -> Result<(), Error> {
-        let about = || format!("the vote of broker {id}");
+        let about = || format!("removing broker {id} as a voter");
         self.cluster
             .retry(async || {
                 let voters = self.describe_quorum_once().await?.voters;

@@ -55,7 +55,7 @@ impl Admin {
         self.cluster
             .retry(async || {
                 let answer = self.cluster.ask_any(&body).await?;
-                Error::check(answer.error_code, || "the election".to_owned(), None)?;
+                Error::check(answer.error_code, || "leader election".to_owned(), None)?;
                 let mut results = PerPartition::new();
                 for topic in &answer.replica_election_results {
                     for one in &topic.partition_result {
@@ -100,7 +100,7 @@ impl Admin {
         self.cluster
             .retry(async || {
                 let answer = self.cluster.ask_any(&body).await?;
-                let about = || "the moves".to_owned();
+                let about = || "reassignment".to_owned();
                 Error::check(answer.error_code, about, answer.error_message.as_ref())?;
                 let mut results = PerPartition::new();
                 for topic in &answer.responses {
@@ -130,7 +130,7 @@ impl Admin {
         self.cluster
             .retry(async || {
                 let answer = self.cluster.ask_any(&body).await?;
-                let about = || "the moves".to_owned();
+                let about = || "reassignment".to_owned();
                 Error::check(answer.error_code, about, answer.error_message.as_ref())?;
                 let moves = answer.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(|one| {

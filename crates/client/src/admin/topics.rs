@@ -279,6 +279,6 @@ pub(super) fn no_answer(about: &str) -> Error {
     Error::Refused {
         about: about.to_owned(),
         code: ErrorCode::UnknownServerError,
-        message: Some("the answer says nothing about it".to_owned()),
+        message: Some("missing from the broker's response".to_owned()),
     }
 }

@@ -204,7 +204,7 @@ impl Admin {
     /// When nobody answers, or there is no such broker.
     pub async fn restart_check(&self, brokers: &[i32]) -> Result<RestartVerdict, Error> {
         let body = RestartCheckRequest { broker_ids: brokers.to_vec(), ..Default::default() };
-        let about = || "the restart check".to_owned();
+        let about = || "restart check".to_owned();
         self.cluster
             .retry(async || {
                 let answer = self.cluster.ask_any(&body).await?;
@@ -369,7 +369,7 @@ impl Admin {
         self.cluster
             .retry(async || {
                 let answer = self.cluster.ask_any(&body).await?;
-                let about = || "the balance".to_owned();
+                let about = || "balancing".to_owned();
                 Error::check(answer.error_code, about, answer.error_message.as_ref())?;
                 Ok(planned(&answer))
             })
@@ -385,7 +385,7 @@ impl Admin {
         let body = ForgetBrokerRequest { broker_id: id, expected_epoch, ..Default::default() };
         self.retry_refused(async || {
             let answer = self.cluster.ask_any(&body).await?;
-            let about = || "not unregistered".to_owned();
+            let about = || "cannot unregister the broker".to_owned();
             Error::check(answer.error_code, about, answer.error_message.as_ref())
         })
         .await

@@ -61,7 +61,7 @@ fn replaces(stage: &mut Stage<'_>) -> Result<()> {
     stage.apply(&topic("alone", "partitions: 6, replicas: 1"))?;
     stage.until_ready("topic.klamm.io", "alone", "True", SOON)?;
     let refused = person.does("kubectl klamm replace 1").err().context("it was done")?;
-    ensure!(format!("{refused:#}").contains("nobody else has all records"), "{refused:#}");
+    ensure!(format!("{refused:#}").contains("no other complete replica"), "{refused:#}");
     ensure!(claim()? == before, "the disk is another one");
     stage.kubectl(&["delete", "topic.klamm.io", "alone"])?;
     let witness = Witness::begin(stage)?;
@@ -79,7 +79,7 @@ fn the_first_goes(stage: &mut Stage<'_>) -> Result<()> {
     let witness = Witness::begin(stage)?;
     let person = Person::new(stage)?;
     let refused = person.does("kubectl klamm remove 2").err().context("it was done")?;
-    ensure!(format!("{refused:#}").contains("only 0 and 3 can go"), "{refused:#}");
+    ensure!(format!("{refused:#}").contains("only 0 and 3 can be removed"), "{refused:#}");
     let stays = stage.pod_uids("demo")?.split_off(1);
     person.does("kubectl klamm remove 0")?;
     is_left(stage, &[1, 2, 3])?;

@@ -71,7 +71,7 @@ fn describe(stage: &Stage<'_>, name: &str) -> Result<Option<serde_json::Value>> 
         .output()?;
     if !said.status.success() {
         let why = String::from_utf8_lossy(&said.stderr);
-        ensure!(why.contains("no topic"), "topic describe {name}: {why}");
+        ensure!(why.contains("does not exist"), "topic describe {name}: {why}");
         return Ok(None);
     }
     Ok(Some(serde_json::from_slice(&said.stdout).context("topic describe")?))

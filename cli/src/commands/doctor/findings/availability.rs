@@ -30,8 +30,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             Urgency::Now,
             "under-min-isr",
             format!(
-                "records are refused in {}, where fewer replicas are in sync than \
-                 min.insync.replicas: {}",
+                "writes are rejected in {} with fewer in-sync replicas than min.insync.replicas: \
+                 {}",
                 counted(refusing.len(), "partition"),
                 some(&refusing)
             ),
@@ -40,8 +40,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     }
     for (id, names) in lacking {
         let (how, away) = match down.contains(&id) {
-            true => ("is down, and not in sync", [id].into()),
-            false => ("has yet to catch up", BTreeSet::new()),
+            true => ("is down and out of sync", [id].into()),
+            false => ("is still catching up", BTreeSet::new()),
         };
         findings.push(Finding::new(
             Urgency::Soon,
@@ -70,7 +70,8 @@ fn without_leader(
         offline.iter().flat_map(|(_, _, found)| found.replicas.iter().copied()).collect();
     let missing: BTreeSet<i32> = holders.intersection(down).copied().collect();
     let back = if missing.is_empty() {
-        "see why nobody leads: `klamm cluster brokers`, and the brokers' logs".to_owned()
+        "check `klamm cluster brokers` and the broker logs to see why no leader was elected"
+            .to_owned()
     } else {
         bring_back(facts, &missing)
     };
@@ -78,7 +79,7 @@ fn without_leader(
         Urgency::Now,
         "partitions-offline",
         format!(
-            "{} without a leader, neither written nor read: {}",
+            "{} without a leader cannot be read or written: {}",
             counted(names.len(), "partition"),
             some(&names)
         ),
@@ -93,11 +94,13 @@ fn without_leader(
 /// What brings replicas in sync, of which these brokers have some and are down.
 fn mend(facts: &Facts, down: &BTreeSet<i32>) -> String {
     match down.is_empty() {
-        true => "wait, and look again: `klamm cluster brokers` shows how far each broker is; if \
-                 that does not change, see the log of the one that lacks"
-            .to_owned(),
+        true => {
+            "follow the progress with `klamm cluster brokers`; if there is none, check the log of \
+             the lagging broker"
+                .to_owned()
+        }
         false => format!(
-            "{}; if it is gone for good, `klamm topic reassign` gives its partitions to others",
+            "{}; if it is permanently lost, move its partitions with `klamm topic reassign`",
             bring_back(facts, down)
         ),
     }
@@ -123,7 +126,7 @@ mod tests {
         assert_eq!((*name, found.len()), ("partitions-offline", 1));
         assert!(problem.starts_with("2 partitions without a leader"), "{problem}");
         assert!(problem.ends_with("orders-0, orders-1"), "{problem}");
-        assert!(remedy.starts_with("start broker 3 again"), "{remedy}");
+        assert!(remedy.starts_with("restart broker 3"), "{remedy}");
         assert!(remedy.contains("elect-leaders orders --unclean"), "{remedy}");
     }
 
@@ -133,7 +136,7 @@ mod tests {
         assert_eq!(found.iter().map(|it| it.0).collect::<Vec<_>>(), ["under-min-isr"]);
         let found = spoilt(|found| found.isr.retain(|id| *id != 3));
         assert_eq!(found.iter().map(|it| it.0).collect::<Vec<_>>(), ["under-replicated"]);
-        assert!(found[0].1.starts_with("broker 3 is down, and not in sync in 2 partitions"));
+        assert!(found[0].1.starts_with("broker 3 is down and out of sync in 2 partitions"));
     }
 
     #[test]

@@ -5,8 +5,10 @@ use crate::facts::Facts;
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let finding = |why: &String| {
-        let problem = format!("the bucket fails, and old segments stay on brokers' disks: {why}");
-        let remedy = "mend its address, keys or rights; brokers try on, and need no restart";
+        let problem = format!(
+            "requests to the bucket are failing, so old segments stay on local disks: {why}"
+        );
+        let remedy = "fix the endpoint, credentials or permissions; brokers retry automatically";
         Finding::new(Urgency::Soon, "bucket-fails", problem, remedy)
     };
     facts.bucket_error.iter().map(finding).collect()

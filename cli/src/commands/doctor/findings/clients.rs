@@ -15,12 +15,12 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         Urgency::Sometime,
         "old-clients",
         format!(
-            "clients speak the protocol of before Kafka 2.1: {}. They know no zstd, and such a \
-             consumer does not notice when a new leader has another end of the log",
+            "clients use protocol versions older than Kafka 2.1: {}. They do not support zstd, \
+             and cannot detect log truncation after a leader change",
             some(&Vec::from_iter(old))
         ),
-        "upgrade their library, or take away what holds it back: `Version` in Sarama, \
-         `api_version` in kafka-python, `api.version.request=false` in librdkafka",
+        "upgrade the client library, or remove the setting that pins its version: `Version` in \
+         Sarama, `api_version` in kafka-python, `api.version.request=false` in librdkafka",
     )]
 }
 

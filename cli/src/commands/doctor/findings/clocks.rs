@@ -15,9 +15,11 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let finding = |(id, ahead): (i32, i64)| {
         let by = output::age((ahead - right).abs());
         let way = if ahead > right { "ahead" } else { "behind" };
-        let problem =
-            format!("the clock of broker {id} is {by} {way}: records are deleted at a wrong time");
-        let remedy = "have its machine follow a time server (chrony, systemd-timesyncd)";
+        let problem = format!(
+            "the clock of broker {id} is {by} {way}, so retention deletes records at the \
+                 wrong time"
+        );
+        let remedy = "synchronize its clock with NTP (chrony or systemd-timesyncd)";
         Finding::new(Urgency::Soon, "clock-off", problem, remedy)
     };
     off.map(finding).collect()

@@ -39,15 +39,15 @@ fn of_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     let mut findings = Vec::new();
     if resource.is(ClusterReason::Hibernated) {
         let remedy = match facts.is_kubernetes {
-            true => "`klamm resume` wakes it",
-            false => "`hibernated: false` in its file wakes it",
+            true => "start the brokers with `klamm resume`",
+            false => "set `hibernated: false` in its manifest",
         };
-        let problem = format!("{resource} hibernates: no broker runs");
+        let problem = format!("{resource} is hibernated: no brokers are running");
         findings.push(Finding::new(Urgency::Sometime, "hibernated", problem, remedy));
     }
     if resource.is(ClusterReason::Paused) {
-        let problem = format!("{resource} is paused: nobody keeps it as it is declared");
-        let remedy = "`paused: false` in its spec";
+        let problem = format!("{resource} is paused and is not being reconciled");
+        let remedy = "set `paused: false` in its spec";
         findings.push(Finding::new(Urgency::Sometime, "paused", problem, remedy));
     }
     if let Some(ready) = ready.filter(|_| resource.is(ClusterReason::Fenced)) {
@@ -99,7 +99,7 @@ fn is_older(facts: &Facts, condition: &Condition, age_ms: i64) -> bool {
 fn told(resource: &ResourceFacts, of: &Condition, urgency: Urgency, name: &'static str) -> Finding {
     let (message, hint) = of.message.split_once(HINT).unwrap_or((of.message.as_str(), ""));
     let remedy = match hint {
-        "" => format!("docs/kubernetes.md, \"When something is wrong\", explains {}", of.reason),
+        "" => format!("docs/reference/resources.md explains {}", of.reason),
         hint => hint.to_owned(),
     };
     Finding::new(urgency, name, format!("{resource}: {}: {message}", of.reason), remedy)

@@ -30,13 +30,13 @@ fn of_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
         usable < total / 20 && usable < LITTLE_BYTES
     });
     let remedy = format!(
-        "keep less (`klamm topic alter TOPIC -c retention.ms=…`), give broker {id} more room \
-         (`storage.size` of the Cluster, or {LIMIT}), or add brokers and `klamm cluster balance \
-         --apply`"
+        "lower retention (`klamm topic alter TOPIC -c retention.ms=MILLISECONDS`), give broker \
+         {id} more space (`storage.size` in the Cluster, or {LIMIT}), or add brokers and run \
+         `klamm cluster balance --apply`"
     );
     let left = output::bytes(room);
     if room < may_store / TENTH || is_volume_full {
-        let problem = format!("broker {id} is nearly full: {left} are left, then it takes nothing");
+        let problem = format!("broker {id} is nearly full: {left} left before it rejects writes");
         return Some(Finding::new(Urgency::Now, "disk-full", problem, remedy));
     }
     let (rate, at_rest) = growth(facts, id);
@@ -47,8 +47,8 @@ fn of_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
     }
     let urgency = if hours < HOURS_URGENT { Urgency::Now } else { Urgency::Soon };
     let problem = format!(
-        "broker {id} is full in {hours:.0} hours if it goes on like this: {left} are left, and {} \
-         come in an hour",
+        "broker {id} will be full in {hours:.0} hours at the current rate: {left} left, growing \
+         by {} per hour",
         output::bytes((rate * 3600.0) as i64)
     );
     Some(Finding::new(urgency, "disk-filling", problem, remedy))
@@ -141,7 +141,7 @@ mod tests {
         let told = found(fast);
         let of_second = told.iter().find(|it| it.2.starts_with("broker 2")).unwrap();
         assert_eq!((of_second.0, of_second.1), (Urgency::Soon, "disk-filling"));
-        assert!(of_second.2.contains("is full in 44 hours"), "{told:#?}");
+        assert!(of_second.2.contains("will be full in 44 hours"), "{told:#?}");
         let kept_for_an_hour = found(|facts| {
             fast(facts);
             let config = &mut facts.topics.get_mut("orders").unwrap().config;

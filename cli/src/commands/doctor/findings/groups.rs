@@ -38,7 +38,8 @@ fn ahead(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         Urgency::Now,
         "group-ahead",
         format!(
-            "group {name} has read {} that are lost, and may pass over as many new ones: {}",
+            "group {name} is {} past the end of the log; those were lost, and it may skip as many \
+             new ones: {}",
             counted(lost.iter().sum(), "record"),
             some(&names)
         ),
@@ -63,10 +64,10 @@ fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Find
         Urgency::Soon,
         "group-without-commits",
         format!(
-            "group {name} reads, and has committed nothing: after a restart it begins anew, or \
-             misses records"
+            "group {name} is consuming but has no committed offsets, so it will repeat or skip \
+             records after a restart"
         ),
-        "have its consumers commit: `enable.auto.commit=true`, or a commit once records are done",
+        "set `enable.auto.commit=true` in its consumers, or commit after processing",
     ))
 }
 
@@ -95,7 +96,7 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         Urgency::Now,
         "group-stalled",
         format!(
-            "group {name} stands still in {} while records come, {} behind: {}",
+            "group {name} is stalled in {} while new records arrive, {} behind: {}",
             counted(names.len(), "partition"),
             output::age(behind),
             some(&names)
@@ -120,11 +121,11 @@ fn too_many_members(name: &str, group: &GroupFacts) -> Option<Finding> {
         Urgency::Sometime,
         "group-idle-members",
         format!(
-            "group {name} has {members} members for {}: {idle} of them have nothing to do",
+            "group {name} has {members} members for {}: {idle} of them are idle",
             counted(partitions, "partition")
         ),
         format!(
-            "run {partitions} of them, or give its topic more partitions: `klamm topic \
+            "reduce the group to {partitions} members, or add partitions: `klamm topic \
              add-partitions TOPIC --to {members}`"
         ),
     ))
@@ -169,7 +170,7 @@ mod tests {
             group.offsets[5].committed = 1_000;
         });
         assert_eq!(told.len(), 1, "{told:#?}");
-        assert!(told[0].problem.contains("has read 2 records that are lost"), "{told:#?}");
+        assert!(told[0].problem.contains("is 2 records past the end"), "{told:#?}");
         assert!(told[0].problem.ends_with(": orders-4"), "{told:#?}");
         assert!(told[0].remedy.contains("`klamm group reset shop --to @TIME`"), "{told:#?}");
     }
@@ -184,7 +185,7 @@ mod tests {
         };
         let told = found(stands(600_000));
         assert_eq!(told.len(), 1, "{told:#?}");
-        assert!(told[0].problem.contains("stands still in 1 partition"), "{told:#?}");
+        assert!(told[0].problem.contains("is stalled in 1 partition"), "{told:#?}");
         assert!(told[0].problem.contains("10 minutes behind: orders-4"), "{told:#?}");
         assert!(told[0].remedy.contains("shop at 10.0.1.1"), "{told:#?}");
         assert!(told[0].remedy.contains("consume orders -p 4 --from 998 -c 1"), "{told:#?}");

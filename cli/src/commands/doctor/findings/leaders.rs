@@ -40,14 +40,14 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     });
     let is_off = |it: &BrokerFacts| it.settings.get(GIVES_BACK).is_some_and(|it| it == "false");
     let remedy = match away.count() {
-        0 => "`klamm cluster balance --apply` gives brokers equal shares".to_owned(),
+        0 => "even out the load with `klamm cluster balance --apply`".to_owned(),
         _ if !facts.brokers.values().any(is_off) => return Vec::new(),
         count => format!(
-            "`klamm topic elect-leaders` gives {count} back to those that are preferred; \
-             {GIVES_BACK}=true has it done always"
+            "run `klamm topic elect-leaders` to return {count} partitions to their preferred \
+             leaders, or set {GIVES_BACK}=true to do so automatically"
         ),
     };
-    let problem = format!("broker {id} leads {leads} partitions, and its share is {share:.0}");
+    let problem = format!("broker {id} leads {leads} partitions; the average is {share:.0}");
     vec![Finding::new(Urgency::Sometime, "leaders-skewed", problem, remedy)]
 }
 
@@ -66,8 +66,8 @@ mod tests {
         let settings = &mut facts.brokers.get_mut(&1).unwrap().settings;
         settings.insert(GIVES_BACK.to_owned(), "false".to_owned());
         let told = find(&facts);
-        assert_eq!(told[0].problem, "broker 1 leads 34 partitions, and its share is 14");
-        assert!(told[0].remedy.contains("elect-leaders` gives 20 back"), "{told:#?}");
+        assert_eq!(told[0].problem, "broker 1 leads 34 partitions; the average is 14");
+        assert!(told[0].remedy.contains("elect-leaders` to return 20"), "{told:#?}");
         for found in facts.topics.get_mut("wide").unwrap().partitions.values_mut() {
             found.replicas = vec![1, 2, 3];
         }

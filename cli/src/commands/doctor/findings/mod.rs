@@ -164,10 +164,10 @@ fn bring_back(facts: &Facts, down: &BTreeSet<i32>) -> String {
         ways.push(format!("wait for broker {}, which is being restarted", ids(awaited)));
     }
     if !others.is_empty() {
-        ways.push(format!("start broker {} again", ids(others)));
+        ways.push(format!("restart broker {}", ids(others)));
     }
     if !kept.is_empty() {
-        ways.push(format!("let broker {} serve again with `klamm unfence`", ids(kept)));
+        ways.push(format!("unfence broker {} with `klamm unfence`", ids(kept)));
     }
     ways.join(", and ")
 }
@@ -228,8 +228,8 @@ mod tests {
         let mut facts = healthy();
         facts.brokers.get_mut(&3).unwrap().is_kept_stopped = true;
         let told = |down: &[i32]| bring_back(&facts, &down.iter().copied().collect());
-        assert_eq!(told(&[1, 2]), "start broker 1, 2 again");
-        assert_eq!(told(&[3]), "let broker 3 serve again with `klamm unfence`");
+        assert_eq!(told(&[1, 2]), "restart broker 1, 2");
+        assert_eq!(told(&[3]), "unfence broker 3 with `klamm unfence`");
     }
 
     #[test]

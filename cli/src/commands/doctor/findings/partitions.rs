@@ -22,8 +22,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         Urgency::Sometime,
         "many-partitions",
         format!("topics have far more partitions than their load needs: {}", some(&named)),
-        "partitions cannot be taken away: make a new topic with fewer (`klamm topic create NEW \
-         -p 12`), copy what is there, and delete the old one",
+        "partitions cannot be removed: create a topic with fewer (`klamm topic create NEW -p \
+         12`), copy the records, and delete the old topic",
     )]
 }
 

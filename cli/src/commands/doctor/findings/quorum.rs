@@ -17,15 +17,22 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let votes = facts.voters.len();
     if (1..VOTERS).contains(&votes) && up >= VOTERS {
         let remedy = match facts.is_kubernetes {
-            true => "the operator gives votes by itself: `klamm status` tells what it waits for",
-            false => "name three in `controller.quorum.voters` of all, and restart them one by one",
+            true => {
+                "the operator adds voters automatically; `klamm status` shows what it is waiting \
+                 for"
+            }
+            false => {
+                "list three voters in `controller.quorum.voters` on every node, and restart the \
+                 nodes one at a time"
+            }
         };
         findings.push(Finding::new(
             Urgency::Soon,
             "few-voters",
             format!(
-                "{} for the metadata though {up} nodes are up: without it the cluster stands still",
-                counted(votes, "vote")
+                "the metadata quorum has only {} although {up} nodes are up; losing a voter stops \
+                 the cluster",
+                counted(votes, "voter")
             ),
             remedy,
         ));
@@ -41,10 +48,10 @@ fn unwell(facts: &Facts, voter: &VoterFacts) -> Option<Finding> {
     let is_silent = voter.silent_ms.is_some_and(|silent| silent > SILENT_MS);
     let problem = match voter.lacks {
         _ if facts.is_restarting(id) => return None,
-        _ if is_down => format!("broker {id}, which votes about the metadata, is down"),
-        _ if is_silent => format!("broker {id}, which votes about the metadata, does not answer"),
+        _ if is_down => format!("broker {id}, a metadata voter, is down"),
+        _ if is_silent => format!("broker {id}, a metadata voter, is not responding"),
         Some(lacks) if lacks > LACKS => {
-            format!("broker {id}, which votes about the metadata, lacks {lacks} decisions")
+            format!("broker {id}, a metadata voter, is {lacks} entries behind")
         }
         Some(_) | None => return None,
     };
@@ -53,8 +60,8 @@ fn unwell(facts: &Facts, voter: &VoterFacts) -> Option<Finding> {
         "voter-behind",
         format!("{problem}: the loss of another voter may stop the cluster"),
         format!(
-            "{}, or see its log; a disk that is gone for good is replaced by an empty one, and the \
-             broker gets its vote back",
+            "{}, or check its log; if its disk is lost, start it with an empty one and it rejoins \
+             the quorum",
             bring_back(facts, &[id].into())
         ),
     ))
@@ -76,8 +83,8 @@ mod tests {
         type Spoil = fn(&mut Facts);
         let cases: [(Spoil, &str); 3] = [
             (|it| it.brokers.get_mut(&2).unwrap().is_up = false, "is down"),
-            (|it| it.voters[1].silent_ms = Some(60_000), "does not answer"),
-            (|it| it.voters[1].lacks = Some(5_000), "lacks 5000 decisions"),
+            (|it| it.voters[1].silent_ms = Some(60_000), "is not responding"),
+            (|it| it.voters[1].lacks = Some(5_000), "5000 entries behind"),
         ];
         for (spoil, expected) in cases {
             let found = found(spoil);
@@ -90,6 +97,9 @@ mod tests {
     #[test]
     fn three_brokers_have_three_votes() {
         let found = found(|it| it.voters.truncate(1));
-        assert!(found[0].starts_with("few-voters: 1 vote for the metadata though 3"), "{found:#?}");
+        assert!(
+            found[0].starts_with("few-voters: the metadata quorum has only 1 voter"),
+            "{found:#?}"
+        );
     }
 }

@@ -17,8 +17,10 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
         return vec![Finding::new(
             Urgency::Sometime,
             "one-rack",
-            format!("all {brokers} brokers are in {rack}: what takes that takes all"),
-            "run them in several: `rack` of the Cluster, or `broker.rack` and machines apart",
+            format!(
+                "all {brokers} brokers are in rack {rack}, so one rack failure stops the cluster"
+            ),
+            "spread them across racks with `rack` in the Cluster, or with `broker.rack`",
         )];
     }
     let rack = |id: &i32| facts.brokers.get(id).and_then(|broker| broker.rack.as_deref());
@@ -38,7 +40,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             counted(together.len(), "partition"),
             some(&together)
         ),
-        "`klamm cluster balance --apply` spreads them",
+        "spread them across racks with `klamm cluster balance --apply`",
     )]
 }
 

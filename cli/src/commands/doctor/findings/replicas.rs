@@ -46,15 +46,15 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             &alone,
             Urgency::Soon,
             "replication-factor-one",
-            "a lost disk takes the records of topics with one replica",
+            "topics with one replica lose their records if a disk fails",
             more,
         ),
         about(
             &strict,
             Urgency::Soon,
             "min-insync-all",
-            "no broker can be missed: min.insync.replicas asks for all replicas, and without one \
-             records are refused",
+            "min.insync.replicas requires all replicas, so writes are rejected whenever one is \
+             down",
             |topic| {
                 let fewer = to - 1;
                 format!(
@@ -67,15 +67,14 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
             &few,
             Urgency::Sometime,
             "replication-factor-two",
-            "while one of two replicas is away, the loss of the other takes records, of topics \
-             that somebody needs",
+            "topics in use have only two replicas, so a failure during a restart can lose records",
             more,
         ),
         about(
             &lax,
             Urgency::Sometime,
             "min-insync-one",
-            "records may be acknowledged that only one broker has (min.insync.replicas=1)",
+            "writes can be acknowledged by a single replica (min.insync.replicas=1)",
             |topic| {
                 format!(
                     "run {}, or set it in the Topic",

@@ -32,7 +32,7 @@ fn lost(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         urgency(group),
         "deleted-unread",
         format!(
-            "{} that group {name} has not read were deleted, in {}",
+            "group {name} missed {}, deleted before being consumed, in {}",
             counted(usize::try_from(count).unwrap_or(usize::MAX), "record"),
             some(&names)
         ),
@@ -54,7 +54,8 @@ fn nearly_lost(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding>
         urgency(group),
         "nearly-deleted-unread",
         format!(
-            "in {} records of {topic}-{partition} are deleted that group {name} has not read",
+            "in {}, retention will delete records of {topic}-{partition} that group {name} has \
+             not consumed",
             output::age(left)
         ),
         format!(
@@ -90,7 +91,7 @@ mod tests {
         }
         let told = find(&facts);
         assert_eq!((told.len(), told[0].urgency), (1, Urgency::Now));
-        assert!(told[0].problem.starts_with("6 records that group shop has not read"), "{told:#?}");
+        assert!(told[0].problem.starts_with("group shop missed 6 records"), "{told:#?}");
         facts.groups.get_mut("shop").unwrap().members.clear();
         assert_eq!(find(&facts)[0].urgency, Urgency::Sometime);
     }
@@ -107,7 +108,9 @@ mod tests {
         };
         assert_eq!(
             told("3600000", "delete"),
-            ["in 10 minutes records of orders-2 are deleted that group shop has not read"]
+            [
+                "in 10 minutes, retention will delete records of orders-2 that group shop has not consumed"
+            ]
         );
         assert_eq!(told("36000000", "delete"), [""; 0]);
         assert_eq!(told("-1", "delete"), [""; 0]);

@@ -50,7 +50,7 @@ fn different_builds(facts: &Facts) -> Option<Finding> {
             Urgency::Soon,
             "different-versions",
             format!("brokers run different versions: {told}"),
-            "upgrade the others as well, one by one; or go back with those that were upgraded",
+            "upgrade the remaining brokers one at a time, or roll back the upgraded ones",
         )
     })
 }
@@ -62,10 +62,10 @@ fn not_finalized(name: &str, levels: &LevelFacts) -> Option<Finding> {
         Urgency::Sometime,
         "not-finalized",
         format!(
-            "an upgrade has not ended: {name} is at level {finalized}, and all brokers support \
+            "an upgrade is not finalized: {name} is at level {finalized}, and all brokers support \
              {newest}"
         ),
-        "`klamm cluster finalize`, once you will not go back to the version before",
+        "run `klamm cluster finalize` once you no longer need to roll back",
     ))
 }
 

@@ -33,14 +33,14 @@ pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
     told?;
 
     store.proxy.inject(|_| Some(Fault::Skewed));
-    tells(stage, "demo", "are too far apart", "keep both right by NTP")?;
+    tells(stage, "demo", "are too far apart", "both clocks with NTP")?;
     store.proxy.heal();
     until_told(stage, "demo", &["True BucketAnswers"])?;
 
     let Store { server, proxy } = store;
     let address = proxy.address();
     drop(proxy);
-    tells(stage, "demo", "nobody listens at", "start the store")?;
+    tells(stage, "demo", "connection to", "start the store")?;
     let _proxy = Proxy::start_on(stage.site().listen(address)?, server.address())?;
     until_told(stage, "demo", &["True BucketAnswers"])?;
     // They would have much to say when their store is gone.
@@ -72,15 +72,15 @@ fn wrong_keys(stage: &Stage<'_>) -> Result<()> {
     for (keys, cause, remedy) in [
         (
             ("nobody", OWNER.1),
-            "does not know the access key id",
+            "does not recognize the access key id",
             "correct AWS_ACCESS_KEY_ID in the Secret store",
         ),
         (
             (OWNER.0, "guessed"),
-            "this is not the secret of the access key id",
+            "does not match the access key id",
             "correct AWS_SECRET_ACCESS_KEY in the Secret store",
         ),
-        (STRANGER, "does not permit s3:GetObject", "permit it to the owner of the credentials"),
+        (STRANGER, "does not permit s3:GetObject", "grant that permission"),
     ] {
         Store::give_keys(stage, keys)?;
         tells(stage, "demo", cause, remedy)?;
@@ -108,7 +108,7 @@ fn wrong_authority(stage: &Stage<'_>, store: &Store) -> Result<()> {
     let declared = store.declared().replace(&store.proxy.endpoint(), &endpoint);
     let declared = declared + ", caConfigMap: authority";
     stage.apply(&tiered("wary", 1, &declared, LAG))?;
-    tells(stage, "wary", "nobody who is trusted vouches for it", "say in the ConfigMap authority")?;
+    tells(stage, "wary", "not signed by a trusted authority", "in the ConfigMap authority")?;
     trusts(own)?;
     until_told(stage, "wary", &["True BucketAnswers"])
 }
