@@ -47,6 +47,7 @@ fn files_from_windows_give_the_same_records() {
     );
     up.ok("produce t -K : -f utf8 -f utf16");
     assert_eq!(up.ok("consume t -e -f %k=%s;"), "anna=tea;björn=milk;".repeat(2));
+    assert!(up.run_with("produce t -K :", "a:b\n\n").err.contains("line 2: no key delimiter"));
     up.ok("produce raw --raw -f utf8");
     assert_eq!(up.ok("consume raw -e -c 1"), "\u{feff}anna:tea\n");
 }

@@ -10,7 +10,7 @@ use world::tasks::{Pool, blocking};
 use super::json::JsonLines;
 use super::source::{Mark, Source};
 use crate::failure::Failure;
-use crate::user_file;
+use crate::{output, user_file};
 
 /// The longest record that is read: above the default of `max.message.bytes` by far.
 const RECORD_BYTES_MAX: usize = 256 << 20;
@@ -53,6 +53,7 @@ pub(super) struct Input {
     bytes: Option<u64>,
     /// The source and line number of the last record, for errors.
     position: (String, u64),
+    warned_of_keyless: bool,
 }
 
 impl Input {
@@ -87,6 +88,7 @@ impl Input {
             taken: 0,
             bytes,
             position: Default::default(),
+            warned_of_keyless: false,
         })
     }
 
@@ -108,6 +110,15 @@ impl Input {
                 *number += 1;
                 let record = parse(&mut self.layout, &line)
                     .map_err(|error| Failure::new(format!("{name}, line {number}: {error}")))?;
+                if let Layout::Lines { key_delimiter: Some(delimiter), .. } = &self.layout
+                    && !self.warned_of_keyless
+                    && find(&line, delimiter).is_none()
+                {
+                    self.warned_of_keyless = true;
+                    output::warning(format_args!(
+                        "{name}, line {number}: no key delimiter; such lines are sent without a key"
+                    ));
+                }
                 if let Some(record) = record {
                     return Ok(Some(record));
                 }
@@ -237,6 +248,7 @@ mod tests {
             taken: 0,
             bytes: None,
             position: Default::default(),
+            warned_of_keyless: false,
         };
         let mut found = Vec::new();
         for byte in b"a--bc-d----e--" {

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 use super::input::Record;
+use crate::commands::consume::start::parse_time;
 use crate::output;
 
 /// Fields that say where a record was read. They do not apply to its copy.
@@ -25,9 +27,9 @@ struct Line {
     /// kcat's name for the value.
     #[serde(default, deserialize_with = "present")]
     payload: Option<Option<String>>,
-    timestamp: Option<i64>,
+    timestamp: Option<Value>,
     /// kcat's name for the timestamp.
-    ts: Option<serde_json::Value>,
+    ts: Option<Value>,
     headers: Option<Headers>,
     #[serde(flatten)]
     others: BTreeMap<String, IgnoredAny>,
@@ -98,8 +100,22 @@ impl JsonLines {
             key: bytes(line.key, line.key_base64)?,
             value: bytes(value.flatten(), line.value_base64)?,
             headers: line.headers.map(headers).transpose()?.unwrap_or_default(),
-            timestamp: line.timestamp.or_else(|| line.ts?.as_i64().filter(|ts| *ts >= 0)),
+            timestamp: line
+                .timestamp
+                .as_ref()
+                .map(timestamp)
+                .transpose()?
+                .or_else(|| line.ts?.as_i64().filter(|ts| *ts >= 0)),
         })
+    }
+}
+
+/// Milliseconds since 1970, also as `5.0` or `"5"`, or an RFC 3339 time.
+fn timestamp(value: &Value) -> Result<i64, String> {
+    match (value.as_i64(), value) {
+        (Some(milliseconds), _) => Ok(milliseconds),
+        (None, Value::String(text)) => parse_time(text),
+        (None, other) => parse_time(other.to_string().trim_end_matches(".0")),
     }
 }
 
@@ -201,5 +217,15 @@ mod tests {
                 Ok(Some(Record { key: Some("k".into()), ..Record::default() }))
             );
         }
+    }
+
+    #[test]
+    fn timestamps_are_read_as_exports_write_them() {
+        let at =
+            |time| parse(&format!(r#"{{"value":"v","timestamp":{time}}}"#)).map(|it| it?.timestamp);
+        for time in ["5000", "5000.0", "\"5000\"", "\"1970-01-01T00:00:05Z\""] {
+            assert_eq!(at(time), Ok(Some(5000)));
+        }
+        assert!(at("5.5").unwrap_err().contains("invalid time"));
     }
 }

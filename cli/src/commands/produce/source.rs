@@ -85,7 +85,7 @@ impl Source {
         let warn = |text: &str| output::warning(format_args!("{}: {text}", self.name));
         match Encoding::for_bom(chunk) {
             Some(_) if mark == Mark::Warn => {
-                warn("the byte-order mark is sent as part of the first record")
+                warn("the byte-order mark is sent as part of the first record");
             }
             Some((encoding, length)) => {
                 chunk.drain(..length);
