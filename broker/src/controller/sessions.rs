@@ -139,6 +139,9 @@ async fn fence_silent(shared: &Arc<Shared>, term: u64) -> bool {
 
 async fn fence(shared: &Arc<Shared>, term: u64, id: BrokerId, epoch: i64) -> bool {
     let at = Arc::clone(shared);
+    // A broker that shut down gracefully is expected to stop its heartbeats.
+    let is_expected =
+        shared.state().image.broker(id).is_some_and(|it| it.fenced || it.in_controlled_shutdown);
     let decided = shared.control.decide(move |controller| {
         // It may have been heard of meanwhile, here or by a controller between two terms of this one.
         let is_alive = at.heard.sessions().is_alive(id, at.now());
@@ -151,9 +154,10 @@ async fn fence(shared: &Arc<Shared>, term: u64, id: BrokerId, epoch: i64) -> boo
     let decided = decided.await;
     match &decided {
         Ok(Ok(false)) => return true,
+        Ok(Ok(true)) if is_expected => tracing::debug!(broker = id.0, "broker session ended"),
         Ok(Ok(true)) => tracing::warn!(broker = id.0, "broker fenced: heartbeat lost"),
         Ok(Err(unknown)) => {
-            tracing::debug!(%unknown, "broker not fenced: its registration has changed")
+            tracing::debug!(%unknown, "broker not fenced: its registration has changed");
         }
         Err(error) => tracing::debug!(%error, "cannot fence the broker; will retry"),
     }

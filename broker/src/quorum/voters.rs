@@ -8,7 +8,7 @@ use std::time::Duration;
 use engine::BrokerId;
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use wire::add_raft_voter::request::Listener;
 use wire::{AddRaftVoterRequest, ErrorCode, Str, Uuid};
 use world::Pool;
@@ -27,6 +27,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(30);
 const CHANGE_MAX: Duration = Duration::from_secs(5);
 /// How often a node that is to vote asks to.
 const ENLIST: Duration = Duration::from_secs(1);
+/// The routine refusal when several nodes ask to become voters at once.
+const IN_PROGRESS: &str = "another voter change is in progress";
 /// There from when a node asks to vote until it does.
 const ENLISTING: &str = "quorum.enlisting";
 
@@ -160,6 +162,9 @@ async fn within<T>(
             ClientWriteError::ForwardToLeader(elsewhere)
             | ClientWriteError::LogEntryDiscarded(elsewhere),
         )) => Err(VoterError::NotController { leader: elsewhere.leader_id.map(node_of) }),
+        Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_),
+        ))) => Err(VoterError::Raft(IN_PROGRESS.to_owned())),
         Err(error) => Err(VoterError::Raft(error.to_string())),
     }
 }
@@ -281,7 +286,7 @@ pub(super) async fn enlist(core: Core) {
         };
         match asked.await {
             Ok(()) => break,
-            Err(why) if why == told => {}
+            Err(why) if why == told || why.ends_with(IN_PROGRESS) => {}
             Err(why) => {
                 tracing::warn!(
                     %why,

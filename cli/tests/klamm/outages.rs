@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::process::{Background, ONE, Shell, Up, signal};
+use crate::process::{Background, ONE, Ports, Shell, Up, klamm, signal};
 
 #[test]
 fn a_consumer_continues_after_the_machine_was_suspended() {
@@ -74,4 +74,23 @@ fn a_member_without_a_coordinator_reports_the_cause_and_keeps_to_its_timeout() {
     assert!(said.starts_with("warning: retrying: ") && said.contains("group shop"), "{said}");
     let doctor = up.run("doctor --watch 0s");
     assert!(doctor.code == 1 && doctor.out.contains("__consumer_offsets"), "{doctor:?}");
+}
+
+#[test]
+fn a_graceful_stop_is_not_logged_as_a_lost_heartbeat() {
+    let (dir, ports) = (tempfile::tempdir().unwrap(), Ports::take(3));
+    let address = |id: u16| format!("127.0.0.1:{}", ports.first + id - 1);
+    let mut up = klamm(dir.path());
+    up.args(["up", "--listen", &address(1), "--http", "off", "-f", "-"]);
+    up.args(["--set", "broker.session.timeout.ms=10000"]);
+    up.env("KLAMM_LOG", "warn,broker::controller::sessions=debug");
+    let up = Background::start(&mut up, &ONE.replace("replicas: 1", "replicas: 3"));
+    up.wait_for("listening on");
+    let run = |line: &str| klamm(dir.path()).args(line.split(' ')).output().unwrap().stdout;
+    let status = run(&format!("cluster status -o json -b {}", address(1)));
+    let status: serde_json::Value = serde_json::from_slice(&status).unwrap();
+    let follower = if status["controller"] == 3 { 2 } else { 3 };
+    run(&format!("cluster stop {follower}"));
+    let log = up.wait_for("broker session ended");
+    assert!(!log.contains("broker fenced"), "{log}");
 }

@@ -238,7 +238,10 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             Some("wait for brokers to come back, or lower min.insync.replicas")
         }
-        ErrorCode::KafkaStorageError | ErrorCode::CoordinatorNotAvailable => {
+        ErrorCode::KafkaStorageError
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::NotCoordinator => {
             Some("run `klamm doctor` to check for full disks and offline partitions")
         }
         ErrorCode::UnsupportedCompressionType => Some("choose another codec with -z"),
