@@ -58,6 +58,8 @@ pub mod power;
 pub mod process;
 pub mod reaper;
 pub mod report;
+#[path = "../../crates/sim/src/results.rs"]
+pub mod results;
 pub mod room;
 pub mod s3;
 pub mod server;

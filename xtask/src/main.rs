@@ -20,6 +20,9 @@ mod image;
 mod mutants;
 mod programs;
 mod readme;
+#[path = "../../crates/sim/src/results.rs"]
+#[expect(dead_code, unreachable_pub, reason = "shared with two libraries")]
+mod results;
 mod storm;
 mod suite;
 mod tidy;
@@ -69,8 +72,9 @@ enum Command {
     Power(Passed),
     /// Do what README says in a fresh clone; every order must arrive.
     Readme(readme::Args),
-    /// Run many seeds of the storm, built for speed; the first build takes long.
-    Storm(Passed),
+    /// Run many simulator seeds with an optimized build. The first build is slow.
+    #[command(alias = "storm")]
+    Simulate(Passed),
     /// Compare reads of old segments from a bucket with reads from disks; root and 20 GB of disk are needed.
     Tiers(Passed),
 }
@@ -106,7 +110,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Partitions(passed) => programs::harm(root, "partitions", &passed),
         Command::Power(passed) => programs::harm(root, "power", &passed),
         Command::Readme(args) => readme::run(root, &args),
-        Command::Storm(passed) => storm::run(root, &passed),
+        Command::Simulate(passed) => storm::run(root, &passed),
         Command::Tiers(passed) => programs::measure(root, "tiers", &passed),
     }
 }

@@ -22,9 +22,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use campaign::{Program, Trial};
 use serde::{Deserialize, Serialize};
 
+use crate::results;
 use crate::suite::command;
 
 /// Where the patches are, from the root.
@@ -71,12 +71,6 @@ struct Caught {
     by: By,
 }
 
-impl Trial for Caught {
-    fn commit(&self) -> Option<&str> {
-        Some(&self.commit)
-    }
-}
-
 /// Where the property failed.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -98,10 +92,7 @@ struct Needed {
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let mutants = find(root, &args.mutants)?;
     let scratch = Scratch::make(root)?;
-    let before: Vec<Caught> = match &args.resume {
-        Some(file) => campaign::resumed(Program::Storm, file, &scratch.commit)?.0,
-        None => Vec::new(),
-    };
+    let before: Vec<Caught> = results::read(args.resume.as_deref())?;
     let mut failures = Vec::new();
     let mut needed = Needed::default();
     for mutant in &mutants {
@@ -124,7 +115,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
                 };
                 needed.add(&caught);
                 if let Some(file) = &args.resume {
-                    campaign::write(file, &caught)?;
+                    results::append(file, &caught)?;
                 }
             }
             Err(error) => {

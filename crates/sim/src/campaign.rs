@@ -60,12 +60,6 @@ impl Trial {
     }
 }
 
-impl campaign::Trial for Trial {
-    fn commit(&self) -> Option<&str> {
-        Some(&self.commit)
-    }
-}
-
 /// What a campaign came to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {

@@ -21,4 +21,5 @@ pub mod history;
 pub mod klamm;
 pub mod oracle;
 pub mod panics;
+pub mod results;
 pub mod storm;

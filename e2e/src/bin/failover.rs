@@ -12,13 +12,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use campaign::Program;
 use clap::Parser;
 use e2e::cache;
 use e2e::failover::{Against, Kind, Shown, Stage, report};
 use e2e::history::{self, Historian};
 use e2e::kafka::Kafka;
 use e2e::network::{self, Network};
+use e2e::results;
 use e2e::room::{self, Room};
 use e2e::server::klamm_binary;
 
@@ -75,14 +75,7 @@ fn run(args: &Args) -> Result<ExitCode> {
 }
 
 fn trials(args: &Args, has_network: bool) -> Result<ExitCode> {
-    let commit = Program::Broker.commit()?;
-    let (mut trials, others) = match &args.resume {
-        Some(file) => campaign::resumed::<Shown>(Program::Broker, file, &commit)?,
-        None => (Vec::new(), 0),
-    };
-    if others > 0 {
-        println!("{others} trials do not count: they are of other code than {commit}");
-    }
+    let mut trials: Vec<Shown> = results::read(args.resume.as_deref())?;
     if !args.report {
         let is_wanted =
             |against: &Against| ["all", against.name()].contains(&args.against.as_str());
@@ -124,7 +117,7 @@ fn try_all(
             let shown = stage.trial(*kind, number)?;
             println!("{}", serde_json::to_string(&shown)?);
             if let Some(file) = &args.resume {
-                campaign::write(file, &shown)?;
+                results::append(file, &shown)?;
             }
             trials.push(shown);
         }

@@ -13,7 +13,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use campaign::Program;
 use clap::Parser;
 use e2e::cluster::Product;
 use e2e::history::{self, Historian};
@@ -22,6 +21,7 @@ use e2e::nemesis::checker::Breach;
 use e2e::nemesis::faults::{self, Fault};
 use e2e::nemesis::{self, OUTAGE, Outcome, Plan, StoreFault};
 use e2e::network::{self, FORWARD, Network};
+use e2e::results;
 use e2e::room::{self, Room};
 use e2e::s3::S3Server;
 use e2e::server::klamm_binary;
@@ -126,14 +126,8 @@ fn inside(args: &Args) -> Result<ExitCode> {
     if args.control {
         return control(args);
     }
-    let commit = Program::Broker.commit()?;
-    let (mut outcomes, others) = match &args.resume {
-        Some(file) => campaign::resumed::<Outcome>(Program::Broker, file, &commit)?,
-        None => (Vec::new(), 0),
-    };
-    if others > 0 {
-        println!("{others} runs do not count: they are of other code than {commit}");
-    }
+    let commit = results::commit()?;
+    let mut outcomes: Vec<Outcome> = results::read(args.resume.as_deref())?;
     if !args.report {
         let chosen = args.faults()?;
         let done: BTreeSet<u64> = outcomes.iter().map(|outcome| outcome.seed).collect();
@@ -149,7 +143,7 @@ fn inside(args: &Args) -> Result<ExitCode> {
             let (outcome, left) = one(&plan, Product::klamm()?, network, &commit)?;
             network = left;
             if let Some(file) = &args.resume {
-                campaign::write(file, &outcome)?;
+                results::append(file, &outcome)?;
             }
             outcomes.push(outcome);
         }
@@ -167,7 +161,7 @@ fn control(args: &Args) -> Result<ExitCode> {
         store: None,
     };
     let network = Network::lay(&[1, 2, 3])?;
-    let (outcome, _) = one(&plan, Product::kafka()?, network, &Program::Broker.commit()?)?;
+    let (outcome, _) = one(&plan, Product::kafka()?, network, &results::commit()?)?;
     let lost = outcome.verdict.breaches.get(&Breach::Lost).copied().unwrap_or(0);
     ensure!(lost > 0, "Apache Kafka lost nothing: then the judge proves nothing");
     println!("caught: {lost} of {} acknowledged records were lost", outcome.verdict.acked);

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use campaign::Program;
 use serde::Serialize;
 
 use super::{Cluster, Product, Spec};
 use crate::history::{Historian, Said};
 use crate::process::{Process, memory, until};
+use crate::results;
 
 /// How many partitions one topic has: Kafka's controller refuses ten thousand in one request.
 const PER_TOPIC: usize = 1000;
@@ -93,7 +93,7 @@ pub fn trial(product: Product, partitions: usize, kills_controller: bool) -> Res
         all.map(|id| Ok(memory(id, line)? >> 20)).collect()
     };
     Ok(Shown {
-        commit: Program::Broker.commit()?,
+        commit: results::commit()?,
         partitions: stage.count(),
         created_s: created.as_secs_f64(),
         usable_s: usable.as_secs_f64(),

@@ -8,13 +8,13 @@ mod report;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use campaign::{Program, Trial};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Product, Spec};
 use crate::history::{Historian, Said, Sending, now};
 use crate::network::{Cut, Network};
 use crate::process::{Process, until};
+use crate::results;
 
 pub use gap::Pulse;
 pub use report::report;
@@ -82,12 +82,6 @@ pub struct Shown {
     pub elect_gap_ms: Option<f64>,
     /// How the client was set.
     pub client: String,
-}
-
-impl Trial for Shown {
-    fn commit(&self) -> Option<&str> {
-        (self.against == Against::Klamm).then_some(&self.commit)
-    }
 }
 
 impl Kind {
@@ -164,7 +158,7 @@ impl Stage {
         cluster.settle(TOPIC)?;
         let historian = Historian::new(cluster.bootstrap(), TOPIC, PARTITIONS)?;
         let producer = historian.send(SENDING)?;
-        let commit = Program::Broker.commit()?;
+        let commit = results::commit()?;
         Ok(Self { against, cluster, producer, pulse: Pulse::default(), commit })
     }
 

@@ -17,8 +17,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use campaign::{Program, Trial};
 use serde::{Deserialize, Serialize};
+
+use crate::results;
 
 pub mod api;
 pub mod evidence;
@@ -66,12 +67,6 @@ pub struct Shown {
     pub took_s: f64,
 }
 
-impl Trial for Shown {
-    fn commit(&self) -> Option<&str> {
-        Some(&self.commit)
-    }
-}
-
 /// Runs scenarios one after the other, and goes on after one that failed. After each it is looked that what always
 /// holds does ([`invariants`]), if `is_thorough`.
 ///
@@ -84,11 +79,8 @@ pub fn run(
     evidence: &Path,
     is_thorough: bool,
 ) -> Result<()> {
-    let commit = Program::Klamm.commit()?;
-    let before: Vec<Shown> = match resume {
-        Some(file) => campaign::resumed(Program::Klamm, file, &commit)?.0,
-        None => Vec::new(),
-    };
+    let commit = results::commit()?;
+    let before: Vec<Shown> = results::read(resume)?;
     let mut failed = Vec::new();
     for scenario in wanted {
         let is_it = |it: &Shown| it.scenario == scenario.number && (it.is_thorough || !is_thorough);
@@ -141,7 +133,7 @@ pub fn run(
                     took_s: took.as_secs_f64(),
                 };
                 if let Some(file) = resume {
-                    campaign::write(file, &shown)?;
+                    results::append(file, &shown)?;
                 }
             }
             Err(error) => {

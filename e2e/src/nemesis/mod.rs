@@ -14,7 +14,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use campaign::Trial;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Machine, Product, Spec};
@@ -70,12 +69,6 @@ pub struct Outcome {
     pub pause_ms: u64,
     /// What was counted, and what is wrong.
     pub verdict: Verdict,
-}
-
-impl Trial for Outcome {
-    fn commit(&self) -> Option<&str> {
-        Some(&self.commit)
-    }
 }
 
 impl Outcome {

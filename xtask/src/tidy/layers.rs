@@ -34,13 +34,12 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "exposition",
         ],
     ),
-    ("campaign", &[]),
-    ("sim", &["broker", "campaign", "client", "engine", "storage", "wire", "config", "world"]),
+    ("sim", &["broker", "client", "engine", "storage", "wire", "config", "world"]),
     ("model", &["engine", "config", "wire"]),
     ("wire-oracle", &["wire"]),
-    ("e2e", &["campaign", "client", "crds", "wire", "world", "storage", "engine", "config"]),
+    ("e2e", &["client", "crds", "wire", "world", "storage", "engine", "config"]),
     ("bench", &["wire", "e2e"]),
-    ("xtask", &["campaign", "crds", "config", "wire"]),
+    ("xtask", &["crds", "config", "wire"]),
 ];
 
 pub(super) fn check(sources: &[Source]) -> Result<Vec<Breach>> {

@@ -17,11 +17,11 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use campaign::Program;
 use clap::Parser;
 use sim::campaign::{Totals, Trial};
 use sim::klamm::{Klamm, has_bucket};
 use sim::panics::Panics;
+use sim::results;
 use sim::storm;
 
 /// As the brokers have it: two storms at a time would wait for each other's locks.
@@ -128,12 +128,11 @@ fn one(seed: u64, brokers: usize, trace: bool) -> Result<()> {
 }
 
 fn many(args: &Args) -> Result<()> {
-    let commit = Program::Storm.commit()?;
-    let mut trials: Vec<Trial> = match &args.resume {
-        Some(file) => campaign::resumed(Program::Storm, file, &commit)?.0,
-        None => Vec::new(),
-    };
+    let commit = results::commit()?;
+    let mut trials: Vec<Trial> = results::read(args.resume.as_deref())?;
     trials.retain(|trial| args.wants(trial.seed) && trial.brokers == args.brokers);
+    // A seed that failed runs again: it may have been fixed.
+    trials.retain(|trial| trial.broken.is_empty());
     let done: BTreeSet<u64> = trials.iter().map(|trial| trial.seed).collect();
     let begun = Instant::now();
     let before = trials.len();
@@ -172,7 +171,7 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
         drop(tell);
         for trial in told {
             if let Some(file) = &args.resume {
-                campaign::write(file, &trial)?;
+                results::append(file, &trial)?;
             }
             for why in &trial.broken {
                 println!("seed {}: BROKEN {why}", trial.seed);
