@@ -36,7 +36,7 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: Partiti
         compaction_lag_max_ms: topic.max_compaction_lag_ms,
         tombstone_retention_ms: topic.delete_retention_ms,
         delete: topic.cleanup_policy.delete,
-        validate_packed: false,
+        validate_packed: topic.validate_compressed,
         producer_id_expiration_ms: i64::from(broker.producer_id_expiration_ms),
         tiering: topic.remote_storage_enable.then_some(Tiering {
             copies: !topic.remote_log_copy_disable,

@@ -8,7 +8,7 @@ use engine::metadata::{
 };
 use storage::{AppendError, ReadError};
 use wire::ErrorCode;
-use wire::record::CompressError;
+use wire::record::{BatchError, CompressError};
 
 use crate::coordinator::Unavailable;
 use crate::metadata::CommitError;
@@ -63,8 +63,11 @@ impl KafkaCode for AdmitError {
         match self {
             // A client that hears it splits the batch.
             Self::Packed(CompressError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
-            Self::Damaged(_) | Self::Packed(_) => ErrorCode::CorruptMessage,
-            Self::Magic(_) => ErrorCode::UnsupportedForMessageFormat,
+            // Clients retry CORRUPT_MESSAGE, which helps only if the bytes were damaged in transit.
+            Self::Damaged(BatchError::Cut { .. }) | Self::Packed(_) | Self::Magic(_) => {
+                ErrorCode::InvalidRecord
+            }
+            Self::Damaged(_) => ErrorCode::CorruptMessage,
             Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
             Self::ExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
             Self::InvalidRecord { .. } | Self::Records(_) => ErrorCode::InvalidRecord,

@@ -169,7 +169,7 @@ fn a_copy_tells_of_a_deletion_although_its_leader_has_told_for_long_enough() {
     append(&mut house, "AB", Codec::None);
     let deletion = records("a", Codec::None).finish();
     let deletion = Batch::parse(&deletion).unwrap();
-    let mut told = thin::mark(&deletion, Limits::default(), NOW_MS - 1).unwrap();
+    let mut told = thin::mark(&deletion, NOW_MS - 1).unwrap();
     batch::stamp(&mut told, house.log.state().end(), 0);
     house.log.admit_replica(&told, now()).unwrap();
     house.log.write(now()).unwrap();

@@ -1,17 +1,17 @@
 //! May this batch enter the log?
 //!
-//! Checked is what a broker can check cheaply: frame, checksum, counts, attributes, size, timestamps. The
-//! records of an unpacked batch are walked (bounds only); those of a packed one are unpacked only where a
-//! rule needs them: a compacted topic, a bound on old timestamps, a header that breaks the bound on
-//! future ones or does not tell the largest, a bound on unpacked records, or [`LogConfig::validate_packed`].
+//! A batch is admitted only if every mainstream consumer can read it. Its header is checked against its records, which
+//! are validated in a streaming pass. With [`LogConfig::validate_packed`] off, compressed records are read only if
+//! another rule needs them.
 //!
 //! What is absent: sequence numbers ([`super::producers`]) and offsets (given at the append).
 
 use bytes::BytesMut;
-use wire::record::compress::decompress;
+use wire::record::compress::check_framing;
+use wire::record::scan::{KEY_BYTES_MAX, Payload, scan};
 use wire::record::{
-    Batch, BatchError, Codec, CompressError, Header, Limits, Outlines, RecordError, TimestampType,
-    batch,
+    Batch, BatchError, Codec, CompressError, Header, Limits, Outline, RecordError, ScanError,
+    TimestampType, batch,
 };
 
 use super::config::{LogConfig, RECORD_BYTES_UNBOUNDED};
@@ -28,10 +28,10 @@ pub struct RecordFault {
 /// Why a batch may not enter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdmitError {
-    /// → `CORRUPT_MESSAGE`.
-    #[error("batch is damaged: {0}")]
+    /// → `CORRUPT_MESSAGE`, or `INVALID_RECORD` if it is truncated.
+    #[error("corrupt batch: {0}")]
     Damaged(BatchError),
-    /// → `UNSUPPORTED_FOR_MESSAGE_FORMAT`.
+    /// → `INVALID_RECORD`.
     #[error("record format v{0} is not supported, only v2 is")]
     Magic(i8),
     /// → `MESSAGE_TOO_LARGE`.
@@ -64,11 +64,11 @@ pub enum AdmitError {
         /// The records at fault, at most [`FAULTS_MAX`].
         faults: Vec<RecordFault>,
     },
-    /// → `CORRUPT_MESSAGE`, or `MESSAGE_TOO_LARGE` if there is too much behind them.
-    #[error("records cannot be unpacked: {0}")]
+    /// → `INVALID_RECORD`, or `MESSAGE_TOO_LARGE` if there is too much behind them.
+    #[error("{0}")]
     Packed(CompressError),
     /// → `INVALID_RECORD`.
-    #[error("records are damaged: {0}")]
+    #[error("malformed record: {0}")]
     Records(RecordError),
 }
 
@@ -106,6 +106,8 @@ pub struct Accepted {
     pub header: Header,
     /// The broker's time, if the topic has `LogAppendTime`.
     pub append_time_ms: Option<i64>,
+    /// Known if the records were read.
+    payload: Option<Payload>,
 }
 
 /// Decides about `bytes`, which should hold exactly one batch, and stamps its timestamps in place.
@@ -126,18 +128,22 @@ pub fn admit(
         Origin::Client => check_records(&batch, config, now_ms)?,
         Origin::Coordinator => None,
     };
+    let (largest, payload) = walked.unzip();
     let mut append_time_ms = None;
+    let claims_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
     if config.timestamp_type == TimestampType::LogAppendTime {
         append_time_ms = Some(now_ms);
         batch::stamp_timestamp(bytes, TimestampType::LogAppendTime, now_ms);
-    } else if let Some(largest) = walked.filter(|largest| *largest != header.max_timestamp) {
+    } else if let Some(largest) =
+        largest.filter(|it| *it != header.max_timestamp || claims_append_time)
+    {
         // Retention and the time index believe the header: it must not lie.
         batch::stamp_timestamp(bytes, TimestampType::CreateTime, largest);
     } else {
-        return Ok(Accepted { header, append_time_ms });
+        return Ok(Accepted { header, append_time_ms, payload });
     }
     header = *Batch::parse(bytes).map_err(damaged)?.header();
-    Ok(Accepted { header, append_time_ms })
+    Ok(Accepted { header, append_time_ms, payload })
 }
 
 /// The batch in the codec in which the log keeps batches; `None` if it is in that already. `bytes` have
@@ -145,13 +151,21 @@ pub fn admit(
 ///
 /// # Errors
 /// When the records cannot be unpacked, or take too much room in that codec.
-pub fn repack(bytes: &[u8], config: &LogConfig) -> Result<Option<BytesMut>, AdmitError> {
-    let Some(packing) = config.packing else { return Ok(None) };
-    let batch = Batch::parse(bytes).map_err(damaged)?;
-    if batch.header().codec() == Ok(packing.codec) {
+pub fn repack(
+    bytes: &[u8],
+    accepted: &Accepted,
+    config: &LogConfig,
+) -> Result<Option<BytesMut>, AdmitError> {
+    let Some(payload) = accepted.payload else { return Ok(None) };
+    let codec = accepted.header.codec().map_err(AdmitError::Packed)?;
+    let packing = config.packing.unwrap_or(codec.into());
+    if packing.codec == codec && !payload.is_concatenated {
         return Ok(None);
     }
-    let repacked = batch::repack(&batch, packing, Limits::default()).map_err(AdmitError::Packed)?;
+    let batch = Batch::parse(bytes).map_err(damaged)?;
+    let limits = Limits { output_max: config.max_message_bytes as usize };
+    let repacked =
+        batch::repack(&batch, payload.len, packing, limits).map_err(AdmitError::Packed)?;
     check_size(repacked.len(), config.max_message_bytes, config)?;
     Ok(Some(repacked))
 }
@@ -188,7 +202,7 @@ fn check_header(
 ) -> Result<(), AdmitError> {
     if header.size != len {
         return Err(invalid(format!(
-            "{} bytes follow the batch, one is allowed",
+            "{} bytes follow the batch; a request may hold only one batch per partition",
             len - header.size
         )));
     }
@@ -225,74 +239,77 @@ fn check_header(
     Ok(())
 }
 
-/// Walks the records where a rule needs them. Returns the largest timestamp if they were walked.
+/// Validates the records, unless the topic skips that. Returns their largest timestamp.
 fn check_records(
     batch: &Batch<'_>,
     config: &LogConfig,
     now_ms: i64,
-) -> Result<Option<i64>, AdmitError> {
+) -> Result<Option<(i64, Payload)>, AdmitError> {
     let header = batch.header();
     let by_creator = config.timestamp_type == TimestampType::CreateTime;
-    if by_creator && header.timestamp_type() == TimestampType::LogAppendTime {
-        let message = "a producer may not claim the broker's timestamp type".to_owned();
-        return Err(AdmitError::InvalidTimestamp {
-            faults: vec![RecordFault { index: 0, message }],
-        });
-    }
     let latest = now_ms.saturating_add(config.timestamp_after_max_ms);
     let earliest = now_ms.saturating_sub(config.timestamp_before_max_ms);
     let codec = header.codec().map_err(AdmitError::Packed)?;
-    // Some clients leave it to the broker (Sarama did until 2025), and nothing would be found by its time.
-    let lacks_largest = header.max_timestamp < header.base_timestamp;
-    let must_walk = codec == Codec::None
+    // Some clients leave the largest timestamp to the broker (Sarama did until 2025).
+    let needs_timestamps = header.max_timestamp < header.base_timestamp
+        || header.timestamp_type() == TimestampType::LogAppendTime
+        || header.max_timestamp > latest
+        || config.timestamp_before_max_ms != i64::MAX;
+    let must_scan = config.validate_packed
+        || codec == Codec::None
         || config.compact
-        || config.validate_packed
+        || config.packing.is_some_and(|packing| packing.codec != codec)
         || config.record_bytes_max < RECORD_BYTES_UNBOUNDED
-        || (by_creator
-            && (lacks_largest
-                || header.max_timestamp > latest
-                || config.timestamp_before_max_ms != i64::MAX));
-    if !must_walk {
+        || (by_creator && needs_timestamps);
+    if !must_scan {
         return Ok(None);
     }
-    let records =
-        decompress(codec, batch.payload(), Limits::default()).map_err(AdmitError::Packed)?;
-    let mut keyless = Vec::new();
-    let mut mistimed = Vec::new();
-    let mut largest = i64::MIN;
-    for (index, outline) in (0i32..).zip(Outlines::new(header, &records)) {
-        let outline = outline.map_err(AdmitError::Records)?;
-        // Of a batch that is not packed, the size is bound already.
-        if codec != Codec::None && outline.size > config.record_bytes_max {
-            let (size, max) = (outline.size, config.record_bytes_max);
-            let message = format!(
-                "record of {size} bytes, unpacked, exceeds max.decompressed.message.bytes: {max}"
-            );
-            let fault = RecordFault { index, message: message.clone() };
-            return Err(AdmitError::InvalidRecord { message, faults: vec![fault] });
+    check_framing(codec, batch.payload()).map_err(AdmitError::Packed)?;
+    let (mut invalid, mut mistimed, mut largest, mut index) = (Vec::new(), Vec::new(), -1, 0);
+    // The header counts one record per offset, so ascending offsets have no gaps.
+    let scanned = scan(&batch.with_create_time(), |record| {
+        if invalid.len() < FAULTS_MAX
+            && let Some(message) = record_problem(record, codec, config)
+        {
+            invalid.push(RecordFault { index, message });
         }
-        if outline.offset_delta != index {
-            let found = outline.offset_delta;
-            return Err(invalid(format!("record {index} has offset delta {found}")));
-        }
-        largest = largest.max(outline.timestamp);
-        if config.compact && !outline.has_key && keyless.len() < FAULTS_MAX {
-            let message = "a compacted topic takes no record without a key".to_owned();
-            keyless.push(RecordFault { index, message });
-        }
-        let timed = (earliest..=latest).contains(&outline.timestamp) || outline.timestamp == -1;
-        if by_creator && !timed && mistimed.len() < FAULTS_MAX {
-            let at = outline.timestamp;
+        let at = record.timestamp;
+        let is_in_range = (earliest..=latest).contains(&at) || at == -1;
+        if by_creator && !is_in_range && mistimed.len() < FAULTS_MAX {
             let message = format!("timestamp {at} is not within {earliest}..={latest}");
             mistimed.push(RecordFault { index, message });
         }
-    }
+        (largest, index) = (largest.max(at), index + 1);
+    });
+    let payload = scanned.map_err(|error| match error {
+        ScanError::Compression(error) => AdmitError::Packed(error),
+        ScanError::Record(error) => AdmitError::Records(error),
+    })?;
     if !mistimed.is_empty() {
         return Err(AdmitError::InvalidTimestamp { faults: mistimed });
     }
-    if !keyless.is_empty() {
-        let message = "one or more records have no key, which a compacted topic needs".to_owned();
-        return Err(AdmitError::InvalidRecord { message, faults: keyless });
+    match invalid.first().map(|first| first.message.clone()) {
+        Some(message) => Err(AdmitError::InvalidRecord { message, faults: invalid }),
+        None => Ok(Some((largest, payload))),
     }
-    Ok(Some(largest))
+}
+
+/// Why the topic does not accept a well-formed record.
+fn record_problem(record: &Outline, codec: Codec, config: &LogConfig) -> Option<String> {
+    let (size, max) = (record.size, config.record_bytes_max);
+    // max.message.bytes already limits an uncompressed record.
+    if codec != Codec::None && size > max {
+        return Some(format!(
+            "record of {size} bytes exceeds max.decompressed.message.bytes: {max}"
+        ));
+    }
+    match record.key_len {
+        None if config.compact => {
+            Some("a compacted topic requires a key in every record".to_owned())
+        }
+        Some(len) if config.compact && len > KEY_BYTES_MAX => {
+            Some(format!("key of {len} bytes exceeds a compacted topic's limit: {KEY_BYTES_MAX}"))
+        }
+        Some(_) | None => None,
+    }
 }

@@ -20,7 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest, Sha256};
-use wire::record::{Header, Record};
+use wire::record::{Header, Outline};
 
 use super::config::LogConfig;
 use super::epochs::Epochs;
@@ -289,12 +289,12 @@ impl Cleaning {
     }
 
     /// Whether a record stays.
-    pub fn stays(&self, header: &Header, record: &Record<'_>) -> bool {
+    pub fn stays(&self, header: &Header, record: &Outline, key: Option<&[u8]>) -> bool {
         // Nobody asks for what has no key, and such a topic takes none: it is from before it was compacted.
-        let Some(key) = record.key else { return false };
+        let Some(key) = key else { return false };
         let is_newest = self.keys.get(key).is_none_or(|newest| record.offset >= newest);
         let may_go = |horizon| self.may_go(record.offset, horizon);
-        is_newest && (record.value.is_some() || !self.horizon_of(header).is_some_and(may_go))
+        is_newest && (!record.is_tombstone || !self.horizon_of(header).is_some_and(may_go))
     }
 
     /// Whether what says that something is gone has been there for long enough.
@@ -307,6 +307,11 @@ impl Cleaning {
         self.newest.get(&header.producer_id) == Some(&header.last_offset())
             || self.epochs.epoch_of(header.base_offset - 1)
                 != self.epochs.epoch_of(header.last_offset())
+    }
+
+    /// The batch is kept because it cannot be read. It may hold any key, so all later tombstones are kept too.
+    pub fn keep_unreadable(&mut self, header: &Header) {
+        self.covers_from = self.covers_from.min(header.base_offset);
     }
 
     /// The batch was kept, or its header.

@@ -1,6 +1,7 @@
 //! Passes over small logs.
 
-use wire::record::{Batch, BatchBuilder, Codec, Limits, NewRecord};
+use wire::record::scan::scan_keys;
+use wire::record::{Batch, BatchBuilder, Codec, NewRecord};
 
 use super::*;
 
@@ -94,8 +95,8 @@ fn batch(base_offset: Offset, text: &str) -> BatchBuilder {
 fn left(cleaning: &Cleaning, builder: &BatchBuilder, text: &str) -> String {
     let bytes = builder.finish();
     let batch = Batch::parse(&bytes).expect("it was just built");
-    let records = batch.records(Limits::default()).expect("it was just built");
-    let stays = records.iter().map(|it| cleaning.stays(batch.header(), &it.expect("it is whole")));
+    let mut stays = Vec::new();
+    scan_keys(&batch, |it, key| stays.push(cleaning.stays(batch.header(), it, key))).unwrap();
     text.chars().zip(stays).filter_map(|(letter, stays)| stays.then_some(letter)).collect()
 }
 

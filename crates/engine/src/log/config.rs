@@ -163,7 +163,7 @@ impl Default for LogConfig {
             compaction_lag_max_ms: i64::MAX,
             tombstone_retention_ms: 86_400_000,
             delete: true,
-            validate_packed: false,
+            validate_packed: true,
             producer_id_expiration_ms: 86_400_000,
             tiering: None,
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::Offset;
 use engine::log::Epochs;
-use wire::record::{Batch, Limits};
+use wire::record::Batch;
 use world::buffers::Buffers;
 use world::{Disk, File, OpenMode};
 
@@ -16,7 +16,7 @@ use crate::partition_log::{ReadRequest, TimestampQuery};
 use crate::segment::fetch::{Origin, Place, ReadAt, Source};
 use crate::segment::index::{AbortedEntry, EntriesView, OffsetEntry, TimeEntry};
 use crate::segment::largest_timestamp;
-use crate::segment::search::Wanted;
+use crate::segment::search::{Wanted, newest};
 use crate::swaps::Look;
 
 /// A read from a segment. Holds no lock; a segment that goes away meanwhile gives [`ReadError::Gone`].
@@ -228,10 +228,9 @@ impl TimestampSearch {
         self.walk(segment, 0, |batch| {
             let claimed = largest_timestamp(batch.header());
             if claimed > largest
-                && let Ok(records) = batch.records(Limits::default())
+                && let Some(found) = newest(batch, self.from)
             {
-                let left = records.iter().flatten().filter(|record| record.offset >= self.from);
-                largest = left.map(|record| record.timestamp.min(claimed)).fold(largest, i64::max);
+                largest = largest.max(found.timestamp.min(claimed));
             }
             None::<()>
         })?;

@@ -10,8 +10,9 @@ use bytes::BytesMut;
 use engine::Offset;
 use engine::log::LogConfig;
 use engine::log::compact::{Aborts, Cleaning, Fate, Keys};
-use wire::record::thin::{ThinError, hollow, mark, thin};
-use wire::record::{Batch, Header, Limits};
+use wire::record::scan::scan_keys;
+use wire::record::thin::{hollow, mark, thin};
+use wire::record::{Batch, Header};
 use world::{Disk, File, OpenMode};
 
 use super::compact::CompactError;
@@ -72,21 +73,20 @@ impl Rewrite {
             if full.is_some() || is_known || header.is_control() || aborted.hold(header) {
                 return Ok(());
             }
-            // What cannot be unpacked has no keys for anybody, and stays as it is.
-            let Ok(records) = batch.records(Limits::default()) else { return Ok(()) };
-            if records.iter().any(|record| record.is_err()) {
+            // Keys of an unreadable batch must not replace older records that consumers can read.
+            if scan_keys(batch, |_, _| ()).is_err() {
                 return Ok(());
             }
-            for record in records.iter().flatten().filter(|record| record.offset >= from) {
+            let scanned = scan_keys(batch, |record, key| {
+                let Some(key) = key.filter(|_| record.offset >= from) else { return };
                 if keys.is_full() {
-                    // What follows is for the next pass.
-                    full = Some(record.offset);
-                    break;
-                }
-                if let Some(key) = record.key {
+                    // The rest is for the next pass.
+                    full.get_or_insert(record.offset);
+                } else {
                     keys.put(key, record.offset);
                 }
-            }
+            });
+            scanned.expect("the batch was just scanned");
             Ok(())
         })?;
         Ok(full)
@@ -137,17 +137,21 @@ impl Rewrite {
         let header = batch.header();
         let whole = || BytesMut::from(batch.bytes());
         let Some(cleaning) = cleaning else { return Some(whole()) };
-        let left: Result<_, ThinError> = match cleaning.batch(header) {
+        let left = match cleaning.batch(header) {
             Fate::Stays => Ok(Some(whole())),
-            Fate::Marked => mark(batch, Limits::default(), cleaning.horizon_ms()).map(Some),
+            Fate::Marked => mark(batch, cleaning.horizon_ms()).map(Some),
             Fate::Goes => Ok(None),
             Fate::ByRecord => {
                 let marks = cleaning.marks(header);
-                thin(batch, Limits::default(), marks, |record| cleaning.stays(header, record))
+                thin(batch, marks, |record, key| cleaning.stays(header, record, key))
             }
         };
-        // Nobody can unpack it: that must not keep all others from being compacted.
-        let left = left.unwrap_or_else(|_| Some(whole()));
+        let left = left.unwrap_or_else(|error| {
+let (path, offset) = (self.dir.display(), header.base_offset);
+tracing::warn!(%path, offset, %error, "keeping an unreadable batch and all later tombstones");
+cleaning.keep_unreadable(header);
+Some(whole())
+});
         let needs_header = is_last || cleaning.needs_header(header);
         let left = left.or_else(|| needs_header.then(|| hollow(batch)));
         if left.is_some() {

@@ -73,7 +73,7 @@ impl PartitionLog {
             });
         }
         if origin == Origin::Client
-            && let Some(repacked) = admit::repack(&bytes, &self.config)?
+            && let Some(repacked) = admit::repack(&bytes, &accepted, &self.config)?
         {
             bytes = repacked;
         }

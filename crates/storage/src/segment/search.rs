@@ -1,7 +1,8 @@
 //! Looks for a record by its time.
 
 use engine::Offset;
-use wire::record::{Batch, Batches, Header, Limits};
+use wire::record::scan::scan;
+use wire::record::{Batch, Batches, Header};
 
 use crate::error::ReadError;
 use crate::job::TimestampFound;
@@ -26,15 +27,13 @@ impl Wanted {
         if header.max_timestamp < self.timestamp || header.is_control() {
             return None;
         }
-        let whole = || Some(whole(header, self.from));
-        let Ok(records) = batch.records(Limits::default()) else { return whole() };
-        for record in &records {
-            let Ok(record) = record else { return whole() };
+        let mut first = None;
+        let scanned = scan(batch, |record| {
             if record.timestamp >= self.timestamp && record.offset >= self.from {
-                return Some(found(header, record.offset, record.timestamp));
+                first.get_or_insert(found(header, record.offset, record.timestamp));
             }
-        }
-        None
+        });
+        first.or_else(|| scanned.is_err().then(|| whole(header, self.from)))
     }
 }
 
@@ -44,17 +43,14 @@ pub(crate) fn newest(batch: &Batch<'_>, from: Offset) -> Option<TimestampFound> 
     if largest_timestamp(header) < 0 || header.next_offset() <= from {
         return None;
     }
-    let whole = || Some(whole(header, from));
-    let Ok(records) = batch.records(Limits::default()) else { return whole() };
     let mut newest = None;
-    for record in &records {
-        let Ok(record) = record else { return whole() };
+    let scanned = scan(batch, |record| {
         if record.offset >= from {
             let its = found(header, record.offset, record.timestamp);
             newest = TimestampFound::newer(newest, Some(its));
         }
-    }
-    newest
+    });
+    if scanned.is_ok() { newest } else { Some(whole(header, from)) }
 }
 
 /// Its checksum is right: what we cannot unpack was sent so, and nothing is known of but the batch.

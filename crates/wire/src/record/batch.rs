@@ -19,10 +19,14 @@
 //!
 //! What is absent: whether a batch *may* enter a log. That is `engine::log::admit`.
 
+use std::io::Read;
+
 use bytes::BytesMut;
 use crc_fast::{CrcAlgorithm, Digest, checksum};
 
-use super::compress::{Codec, CompressError, Limits, Packing, compress, decompress};
+use super::compress::{Codec, CompressError, Limits, Packing, damaged, decompress};
+use super::decoder::Decoder;
+use super::encoder::Encoder;
 use super::item::Records;
 
 /// Bytes of a batch's header, from the base offset to the record count.
@@ -54,7 +58,7 @@ pub enum TimestampType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Fewer bytes are left than the header or the length field asks for.
-    #[error("batch is cut: needs {needed} bytes, has {has}")]
+    #[error("batch is truncated: needs {needed} bytes, has {has}")]
     Cut {
         /// Bytes that a whole batch would take.
         needed: usize,
@@ -229,6 +233,13 @@ impl<'a> Batch<'a> {
         &self.header
     }
 
+    /// The same batch, whose records are read with the producer's timestamps whatever the header says.
+    #[must_use]
+    pub fn with_create_time(mut self) -> Self {
+        self.header.attributes &= !TIMESTAMP_TYPE_BIT;
+        self
+    }
+
     /// All bytes of the batch.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
@@ -352,19 +363,31 @@ pub fn stamp_timestamp(batch: &mut [u8], kind: TimestampType, max_timestamp: i64
     seal(batch);
 }
 
-/// The same records packed in another way; all else in the header stays as it is.
+/// Recompresses the records, which decompress to `plain_len` bytes, in a streaming pass.
 ///
 /// # Errors
-/// When the records cannot be unpacked, within `limits`.
+/// When they cannot be decompressed, or the result exceeds `limits`.
 pub fn repack(
     batch: &Batch<'_>,
+    plain_len: usize,
     packing: Packing,
     limits: Limits,
 ) -> Result<BytesMut, CompressError> {
-    let plain = decompress(batch.header.codec()?, batch.payload(), limits)?;
-    let packed = compress(packing, &plain)?;
+    let codec = batch.header.codec()?;
+    let failed = |error| damaged(codec, error);
+    let too_large = CompressError::TooLarge { codec: packing.codec, bound: limits.output_max };
+    let mut decoder = Decoder::new(codec, batch.payload()).map_err(failed)?;
+    let mut encoder = Encoder::new(packing, Some(plain_len)).map_err(failed)?;
+    let mut buffer = vec![0; plain_len.clamp(1, 64 << 10)];
+    while let read @ 1.. = decoder.read(&mut buffer).map_err(failed)? {
+        encoder.write(&buffer[..read]).map_err(failed)?;
+        if encoder.output_len() > limits.output_max {
+            return Err(too_large);
+        }
+    }
+    let packed = encoder.finish().map_err(failed)?;
     let size = HEADER_LEN + packed.len();
-    let length = i32::try_from(size - LENGTH_PREFIX).expect("the limits are below 2 GiB");
+    let length = i32::try_from(size - LENGTH_PREFIX).map_err(|_| too_large)?;
     let attributes = (batch.header.attributes & !CODEC_BITS) | packing.codec.bits();
     let mut out = BytesMut::with_capacity(size);
     out.extend_from_slice(&batch.bytes[..HEADER_LEN]);

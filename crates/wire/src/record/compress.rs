@@ -4,7 +4,10 @@
 //! length-prefixed blocks). Both are read; the stream is written, since every client reads it.
 
 use std::borrow::Cow;
-use std::io::{Read, Write};
+use std::io::Read;
+
+use super::decoder::{self, Decoder};
+use super::encoder::Encoder;
 
 /// How a batch's records are packed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,24 +46,12 @@ impl From<Codec> for Packing {
 pub struct Limits {
     /// At most this many bytes.
     pub output_max: usize,
-    /// At most this many times the packed size (with [`Limits::RATIO_FLOOR`] always allowed).
-    pub ratio_max: usize,
-}
-
-impl Limits {
-    /// What any batch may unpack to, however small it is packed: records of one repeated byte are legal.
-    pub const RATIO_FLOOR: usize = 1 << 20;
-
-    /// The bound for `packed` bytes.
-    pub fn bound(self, packed: usize) -> usize {
-        self.output_max.min(packed.saturating_mul(self.ratio_max).max(Self::RATIO_FLOOR))
-    }
 }
 
 impl Default for Limits {
-    /// 64 MiB, and a thousandfold: gzip's and zstd's best on real data stays below.
+    /// The largest batch that the format allows.
     fn default() -> Self {
-        Self { output_max: 64 << 20, ratio_max: 1000 }
+        Self { output_max: super::batch::BATCH_LEN_MAX }
     }
 }
 
@@ -71,7 +62,7 @@ pub enum CompressError {
     #[error("compression codec {0} does not exist")]
     UnknownCodec(i16),
     /// They are not what the codec writes.
-    #[error("{codec} bytes are damaged: {detail}")]
+    #[error("invalid {codec} data: {detail}")]
     Damaged {
         /// The codec.
         codec: Codec,
@@ -79,7 +70,7 @@ pub enum CompressError {
         detail: String,
     },
     /// They unpack to more than allowed.
-    #[error("{codec} bytes unpack to more than {bound} bytes")]
+    #[error("records with compression {codec} exceed the limit of {bound} bytes")]
     TooLarge {
         /// The codec.
         codec: Codec,
@@ -127,13 +118,18 @@ impl std::fmt::Display for Codec {
     }
 }
 
-const STREAM_HEAD: [u8; 8] = *b"\x82SNAPPY\0";
-const STREAM_BLOCK: usize = 32 << 10;
-/// The window of zstd's highest level, which clients may choose. Of a window only what is unpacked is
-/// touched, and that is bounded by [`Limits`].
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
+/// The start of snappy-java's stream format.
+pub(super) const SNAPPY_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 
-/// Unpacks `packed`, within `limits`.
+/// Checks the parts of a codec's framing on which consumers are stricter than its specification.
+///
+/// # Errors
+/// When the Java client could not read the payload.
+pub fn check_framing(codec: Codec, payload: &[u8]) -> Result<(), CompressError> {
+    decoder::check_framing(codec, payload).map_err(|error| damaged(codec, error))
+}
+
+/// Decompresses a whole payload into memory. For records from clients, the broker uses [`super::scan`] instead.
 ///
 /// # Errors
 /// When the bytes are damaged or unpack to more than allowed.
@@ -142,20 +138,17 @@ pub fn decompress(
     packed: &[u8],
     limits: Limits,
 ) -> Result<Cow<'_, [u8]>, CompressError> {
-    let bound = limits.bound(packed.len());
-    let unpacked = match codec {
-        Codec::None => return Ok(Cow::Borrowed(packed)),
-        Codec::Gzip => drain(codec, flate2::read::MultiGzDecoder::new(packed), bound)?,
-        Codec::Snappy => unsnap(packed, bound)?,
-        Codec::Lz4 => drain(codec, lz4_flex::frame::FrameDecoder::new(packed), bound)?,
-        Codec::Zstd => {
-            let damaged = |error| damaged(Codec::Zstd, error);
-            let mut decoder = zstd::stream::read::Decoder::with_buffer(packed).map_err(damaged)?;
-            decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(damaged)?;
-            drain(codec, decoder, bound)?
-        }
-    };
-    Ok(Cow::Owned(unpacked))
+    if codec == Codec::None {
+        return Ok(Cow::Borrowed(packed));
+    }
+    let (bound, mut plain) = (limits.output_max, Vec::new());
+    Decoder::new(codec, packed)
+        .and_then(|decoder| decoder.take((bound as u64).saturating_add(1)).read_to_end(&mut plain))
+        .map_err(|error| damaged(codec, error))?;
+    if plain.len() > bound {
+        return Err(CompressError::TooLarge { codec, bound });
+    }
+    Ok(Cow::Owned(plain))
 }
 
 /// Packs `plain` so that every client reads it.
@@ -163,92 +156,16 @@ pub fn decompress(
 /// # Errors
 /// When the encoder fails, which it does for want of memory only.
 pub fn compress(packing: impl Into<Packing>, plain: &[u8]) -> Result<Cow<'_, [u8]>, CompressError> {
-    let Packing { codec, level } = packing.into();
-    let failed = |error: std::io::Error| damaged(codec, error);
-    let packed = match codec {
-        Codec::None => return Ok(Cow::Borrowed(plain)),
-        Codec::Gzip => {
-            let level = level.and_then(|level| u32::try_from(level.clamp(1, 9)).ok());
-            let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
-            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
-            encoder.write_all(plain).map_err(failed)?;
-            encoder.finish().map_err(failed)?
-        }
-        Codec::Snappy => snap_stream(plain)?,
-        Codec::Lz4 => {
-            let mut info = lz4_flex::frame::FrameInfo::new();
-            info.block_mode = lz4_flex::frame::BlockMode::Independent;
-            info.block_size = lz4_flex::frame::BlockSize::Max64KB;
-            let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
-            encoder.write_all(plain).map_err(failed)?;
-            encoder.finish().map_err(|error| damaged(codec, error))?
-        }
-        // Told the size beforehand, high levels take memory for it and not for the largest there is.
-        Codec::Zstd => zstd::bulk::compress(plain, level.unwrap_or(3)).map_err(failed)?,
-    };
-    Ok(Cow::Owned(packed))
+    let packing = packing.into();
+    if packing.codec == Codec::None {
+        return Ok(Cow::Borrowed(plain));
+    }
+    let failed = |error| damaged(packing.codec, error);
+    let mut encoder = Encoder::new(packing, Some(plain.len())).map_err(failed)?;
+    encoder.write(plain).map_err(failed)?;
+    encoder.finish().map(Cow::Owned).map_err(failed)
 }
 
-fn damaged(codec: Codec, error: impl std::fmt::Display) -> CompressError {
+pub(super) fn damaged(codec: Codec, error: impl std::fmt::Display) -> CompressError {
     CompressError::Damaged { codec, detail: error.to_string() }
-}
-
-fn drain(codec: Codec, reader: impl Read, bound: usize) -> Result<Vec<u8>, CompressError> {
-    let mut out = Vec::new();
-    // One byte more than allowed tells "too large" from "just so".
-    let allowed = (bound as u64).saturating_add(1);
-    reader.take(allowed).read_to_end(&mut out).map_err(|error| damaged(codec, error))?;
-    if out.len() > bound {
-        return Err(CompressError::TooLarge { codec, bound });
-    }
-    Ok(out)
-}
-
-fn unsnap(packed: &[u8], bound: usize) -> Result<Vec<u8>, CompressError> {
-    let mut out = Vec::new();
-    let Some(mut blocks) = packed.strip_prefix(&STREAM_HEAD) else {
-        unsnap_block(packed, bound, &mut out)?;
-        return Ok(out);
-    };
-    let cut = || damaged(Codec::Snappy, "a block is cut");
-    // Version and compatible version: four bytes each, of no use.
-    blocks = blocks.get(8..).ok_or_else(cut)?;
-    while !blocks.is_empty() {
-        let (length, rest) = blocks.split_first_chunk::<4>().ok_or_else(cut)?;
-        let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| cut())?;
-        let (block, rest) = rest.split_at_checked(length).ok_or_else(cut)?;
-        unsnap_block(block, bound, &mut out)?;
-        blocks = rest;
-    }
-    Ok(out)
-}
-
-fn unsnap_block(block: &[u8], bound: usize, out: &mut Vec<u8>) -> Result<(), CompressError> {
-    let length = snap::raw::decompress_len(block).map_err(|error| damaged(Codec::Snappy, error))?;
-    let from = out.len();
-    // Raw snappy packs at most 64 bytes into a 3-byte copy: a longer claim is a lie, told to make us
-    // allocate.
-    if length > bound.saturating_sub(from) || length > block.len().saturating_mul(64) {
-        return Err(CompressError::TooLarge { codec: Codec::Snappy, bound });
-    }
-    out.resize(from + length, 0);
-    let wrote = snap::raw::Decoder::new()
-        .decompress(block, &mut out[from..])
-        .map_err(|error| damaged(Codec::Snappy, error))?;
-    out.truncate(from + wrote);
-    Ok(())
-}
-
-fn snap_stream(plain: &[u8]) -> Result<Vec<u8>, CompressError> {
-    let mut out = STREAM_HEAD.to_vec();
-    out.extend_from_slice(&1u32.to_be_bytes());
-    out.extend_from_slice(&1u32.to_be_bytes());
-    let mut encoder = snap::raw::Encoder::new();
-    for block in plain.chunks(STREAM_BLOCK) {
-        let packed = encoder.compress_vec(block).map_err(|error| damaged(Codec::Snappy, error))?;
-        let length = u32::try_from(packed.len()).expect("a block packs to less than 64 KiB");
-        out.extend_from_slice(&length.to_be_bytes());
-        out.extend_from_slice(&packed);
-    }
-    Ok(out)
 }

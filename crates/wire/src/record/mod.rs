@@ -5,6 +5,7 @@
 //! | the 61-byte batch header (v2), its checksum, stamping in place | [`batch`] |
 //! | the records behind it: varint fields, headers | [`item`] |
 //! | gzip, snappy, lz4, zstd, each bounded | [`compress`] |
+//! | validating records without holding them in memory | [`scan`] |
 //! | making a batch | [`build`] |
 //! | transaction markers | [`control`] |
 //! | a batch with fewer records | [`thin`] |
@@ -15,7 +16,10 @@ pub mod batch;
 pub mod build;
 pub mod compress;
 pub mod control;
+mod decoder;
+mod encoder;
 pub mod item;
+pub mod scan;
 pub mod thin;
 
 #[cfg(test)]
@@ -25,4 +29,5 @@ pub use batch::{Batch, BatchError, Batches, HEADER_LEN, Header, TimestampType};
 pub use build::{BatchBuilder, NewRecord};
 pub use compress::{Codec, CompressError, Limits, Packing};
 pub use control::{ControlType, EndMarker};
-pub use item::{Outline, Outlines, Record, RecordError, RecordIter, Records};
+pub use item::{Record, RecordError, RecordIter, Records};
+pub use scan::{Outline, ScanError};

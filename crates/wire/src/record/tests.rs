@@ -89,7 +89,9 @@ proptest! {
             let Ok(records) = batch.records(Limits::default()) else { continue };
             let count = records.iter().filter(Result::is_ok).count();
             prop_assert!(count <= records.bytes().len() / item::RECORD_LEN_MIN + 1);
-            prop_assert!(Outlines::new(batch.header(), records.bytes()).count() <= count + 1 + 20);
+            if scan::scan(&batch, |_| ()).is_ok() {
+                prop_assert!(records.iter().all(|record| record.is_ok()));
+            }
         }
     }
 
@@ -101,13 +103,13 @@ proptest! {
         }
         let bytes = builder.finish();
         let batch = Batch::parse(&bytes).unwrap();
-        let outlines: Vec<Outline> =
-            Outlines::new(batch.header(), batch.payload()).map(Result::unwrap).collect();
+        let mut outlines = Vec::new();
+        scan::scan(&batch, |outline| outlines.push(*outline)).unwrap();
         prop_assert_eq!(outlines.len(), records.len());
         for (index, (outline, record)) in (0i32..).zip(outlines.iter().zip(&records)) {
-            prop_assert_eq!(outline.offset_delta, index);
+            prop_assert_eq!(outline.offset, i64::from(index));
             prop_assert_eq!(outline.timestamp, record.timestamp);
-            prop_assert_eq!(outline.has_key, record.key.is_some());
+            prop_assert_eq!(outline.key_len.is_some(), record.key.is_some());
         }
         // One byte says how long a short record is, two a longer one.
         let prefix = |size: usize| 1 + usize::from(size > 63) + usize::from(size > 8191);
@@ -130,7 +132,8 @@ proptest! {
         let bytes = builder.finish();
         let batch = Batch::parse(&bytes).unwrap();
         let packing = Packing { codec: to, level };
-        let repacked = batch::repack(&batch, packing, Limits::default()).unwrap();
+        let len = scan::scan(&batch, |_| ()).unwrap().len;
+        let repacked = batch::repack(&batch, len, packing, Limits::default()).unwrap();
         prop_assert_eq!(read_back(&repacked), records);
         let header = Header::parse(&repacked).unwrap();
         prop_assert_eq!(header.codec().unwrap(), to);
@@ -169,7 +172,7 @@ fn append_time_is_every_records_time() {
 #[test]
 fn a_bomb_costs_its_bound_and_no_more() {
     let plain = vec![0; 3 << 20];
-    let limits = Limits { output_max: 2 << 20, ratio_max: 1000 };
+    let limits = Limits { output_max: 2 << 20 };
     for codec in &CODECS[1..] {
         let packed = compress(*codec, &plain).unwrap();
         let error = decompress(*codec, &packed, limits).unwrap_err();

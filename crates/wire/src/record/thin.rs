@@ -3,46 +3,33 @@
 use bytes::BytesMut;
 
 use super::batch::{self, Batch, HEADER_LEN, Header, LENGTH_PREFIX, TimestampType};
-use super::build::write_record;
-use super::compress::{CompressError, Limits, compress};
-use super::item::{Record, RecordError};
-
-/// Why a batch cannot be written anew: it is damaged, though its checksum is right.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ThinError {
-    /// Its records cannot be unpacked.
-    #[error(transparent)]
-    Packed(#[from] CompressError),
-    /// One of them cannot be read.
-    #[error(transparent)]
-    Record(#[from] RecordError),
-}
+use super::compress::damaged;
+use super::encoder::Encoder;
+use super::item::{write_varint, write_varlong};
+use super::scan::{Fields, Outline, ScanError, scan, scan_keys};
 
 /// The batch with the records that stay, or nothing if none does. If one of them is a tombstone, the batch says `horizon_ms`
 /// afterwards, from when on that may go; without it, what it has said before.
 ///
 /// # Errors
-/// When the records cannot be read, within `limits`.
+/// When the records cannot be read.
 pub fn thin(
     batch: &Batch<'_>,
-    limits: Limits,
+
     horizon_ms: Option<i64>,
-    mut stays: impl FnMut(&Record<'_>) -> bool,
-) -> Result<Option<BytesMut>, ThinError> {
-    let records = batch.records(limits)?;
-    let (mut kept, mut count) = (Vec::new(), 0);
-    for record in &records {
-        let record = record?;
-        count += 1;
-        if stays(&record) {
-            kept.push(record);
-        }
-    }
-    let horizon_ms = horizon_ms.filter(|_| kept.iter().any(|it| it.value.is_none()));
-    if kept.is_empty() {
+    mut stays: impl FnMut(&Outline, Option<&[u8]>) -> bool,
+) -> Result<Option<BytesMut>, ScanError> {
+    let (mut kept, mut has_tombstone) = (Vec::new(), false);
+    scan_keys(batch, |record, key| {
+        let stays = stays(record, key);
+        has_tombstone |= stays && record.is_tombstone;
+        kept.push(stays);
+    })?;
+    let horizon_ms = horizon_ms.filter(|_| has_tombstone);
+    if !kept.contains(&true) {
         return Ok(None);
     }
-    if kept.len() == count && horizon_ms.is_none() {
+    if !kept.contains(&false) && horizon_ms.is_none() {
         return Ok(Some(batch.bytes().into()));
     }
     written(batch, &kept, horizon_ms).map(Some)
@@ -56,34 +43,48 @@ pub fn hollow(batch: &Batch<'_>) -> BytesMut {
 /// The batch with all its records, which says from now on when it may go.
 ///
 /// # Errors
-/// When the records cannot be read, within `limits`.
-pub fn mark(batch: &Batch<'_>, limits: Limits, horizon_ms: i64) -> Result<BytesMut, ThinError> {
-    let records = batch.records(limits)?;
-    let all = records.iter().collect::<Result<Vec<_>, _>>()?;
+/// When the records cannot be read.
+pub fn mark(batch: &Batch<'_>, horizon_ms: i64) -> Result<BytesMut, ScanError> {
+    let mut all = Vec::new();
+    scan(batch, |_| all.push(true))?;
     written(batch, &all, Some(horizon_ms))
 }
 
-/// The batch with these of its records.
+/// Streams the records for which `kept` is true into a new batch.
 fn written(
     batch: &Batch<'_>,
-    records: &[Record<'_>],
+    kept: &[bool],
     horizon_ms: Option<i64>,
-) -> Result<BytesMut, ThinError> {
+) -> Result<BytesMut, ScanError> {
     let header = batch.header();
+    let codec = header.codec()?;
+    let failed = |error| damaged(codec, error);
     let is_appended = header.timestamp_type() == TimestampType::LogAppendTime;
     let base = horizon_ms.unwrap_or(header.base_timestamp);
-    let (mut plain, mut scratch) = (Vec::new(), Vec::new());
-    for record in records {
-        let delta = if is_appended { 0 } else { record.timestamp.wrapping_sub(base) };
-        let headers: Vec<_> = record.headers().map(|it| (it.key, it.value)).collect();
-        let parts = (record.key, record.value);
-        let deltas = (delta, record.offset_delta);
-        write_record(&mut plain, &mut scratch, deltas, parts, headers.into_iter());
+    let mut fields = Fields::open(batch)?;
+    let mut encoder = Encoder::new(codec.into(), None).map_err(failed)?;
+    let (mut newest, mut count, mut prefix) = (None, 0, Vec::new());
+    for &is_kept in kept {
+        let (_, timestamp) = fields.begin_record(header)?;
+        if !is_kept {
+            fields.copy(fields.remaining(), |_| Ok(()))?;
+            continue;
+        }
+        (newest, count) = (newest.max(Some(timestamp)), count + 1);
+        // Only the timestamp delta changes, and with it the length that precedes the attributes.
+        prefix.clear();
+        prefix.push(0);
+        write_varlong(&mut prefix, if is_appended { 0 } else { timestamp.wrapping_sub(base) });
+        let changed = prefix.len();
+        let size =
+            i32::try_from(changed + fields.remaining()).map_err(|error| damaged(codec, error))?;
+        write_varint(&mut prefix, size);
+        prefix.rotate_left(changed);
+        encoder.write(&prefix).map_err(failed)?;
+        fields.copy(fields.remaining(), |bytes| encoder.write(bytes))?;
     }
-    let newest = records.iter().map(|it| it.timestamp).max().unwrap_or(header.max_timestamp);
-    let packed = compress(header.codec()?, &plain)?;
-    let count = i32::try_from(records.len()).expect("there were no more in the batch");
-    Ok(rewritten(batch, horizon_ms, (newest, count), &packed))
+    let newest = newest.unwrap_or(header.max_timestamp);
+    Ok(rewritten(batch, horizon_ms, (newest, count), &encoder.finish().map_err(failed)?))
 }
 
 fn rewritten(
@@ -132,7 +133,7 @@ mod tests {
     fn told(bytes: &[u8]) -> Vec<String> {
         let batch = Batch::parse(bytes).expect("it is a batch");
         batch.verify().expect("its checksum is right");
-        let records = batch.records(Limits::default()).expect("they unpack");
+        let records = batch.records(crate::record::Limits::default()).expect("they unpack");
         let told = records.iter().map(|it| {
             let it = it.expect("it is whole");
             let text = |it: Option<&[u8]>| {
@@ -155,13 +156,13 @@ mod tests {
         for codec in [Codec::None, Codec::Lz4, Codec::Zstd] {
             let bytes = batch(codec);
             let whole = Batch::parse(&bytes).expect("it is a batch");
-            let all = thin(&whole, Limits::default(), Some(77), |it| it.value.is_some());
+            let all = thin(&whole, Some(77), |it, _| !it.is_tombstone);
             let all = all.unwrap().unwrap();
             assert_eq!(told(&all), ["100 5 5=one 1", "102 7 7=three 1"], "{codec:?}");
             let (before, after) = (whole.header(), Header::parse(&all).unwrap());
             assert_eq!((after.last_offset(), after.last_sequence()), (102, before.last_sequence()));
             assert_eq!((after.max_timestamp, after.delete_horizon_ms()), (1_000_007, None));
-            assert_eq!(thin(&whole, Limits::default(), Some(77), |_| false), Ok(None));
+            assert_eq!(thin(&whole, Some(77), |_, _| false), Ok(None));
         }
     }
 
@@ -169,13 +170,13 @@ mod tests {
     fn a_tombstone_says_from_when_on_it_may_go() {
         let bytes = batch(Codec::None);
         let whole = Batch::parse(&bytes).expect("it is a batch");
-        let marked = thin(&whole, Limits::default(), Some(77), |_| true).unwrap().unwrap();
+        let marked = thin(&whole, Some(77), |_, _| true).unwrap().unwrap();
         assert_eq!(told(&marked), ["100 5 5=one 1", "101 9 9=- 1", "102 7 7=three 1"]);
         let again = Batch::parse(&marked).expect("it is a batch");
         assert_eq!(again.header().delete_horizon_ms(), Some(77));
-        let same = thin(&again, Limits::default(), None, |_| true).unwrap().unwrap();
+        let same = thin(&again, None, |_, _| true).unwrap().unwrap();
         assert_eq!(same, marked, "it was said before");
-        let later = thin(&again, Limits::default(), Some(99), |_| true).unwrap().unwrap();
+        let later = thin(&again, Some(99), |_, _| true).unwrap().unwrap();
         assert_eq!(told(&later), told(&marked));
         assert_eq!(Header::parse(&later).unwrap().delete_horizon_ms(), Some(99));
     }

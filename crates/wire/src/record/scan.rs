@@ -1,0 +1,258 @@
+//! Validates the records of a batch in one streaming pass. Values and headers are checked and never held in memory.
+
+use std::io::{self, BufRead, BufReader};
+
+use super::batch::{BATCH_LEN_MAX, Batch, Header, TimestampType};
+use super::compress::{Codec, CompressError, damaged};
+use super::decoder::Decoder;
+use super::item::RecordError;
+
+/// The largest key that [`scan_keys`] loads, and therefore the largest key of a compacted topic.
+pub const KEY_BYTES_MAX: usize = 64 << 20;
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// Why the records of a batch cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScanError {
+    /// The payload cannot be decompressed.
+    #[error(transparent)]
+    Compression(#[from] CompressError),
+    /// A record is malformed.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+/// A valid record without its contents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outline {
+    /// Bytes of the record, without its length prefix.
+    pub size: usize,
+    /// The batch's base offset plus the record's delta.
+    pub offset: i64,
+    /// Milliseconds, as a consumer sees them.
+    pub timestamp: i64,
+    /// Bytes of the key; `None` if it is null.
+    pub key_len: Option<usize>,
+    /// Whether the value is null.
+    pub is_tombstone: bool,
+}
+
+/// What a complete scan learned about the payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Payload {
+    /// Bytes after decompression.
+    pub len: usize,
+    /// It has several gzip members. Kafka accepts that, but librdkafka reads only the first.
+    pub is_concatenated: bool,
+}
+
+/// Calls `each` for every record, in order.
+///
+/// # Errors
+/// At the first malformed record, or if the payload does not hold exactly the records that the header counts.
+pub fn scan(batch: &Batch<'_>, mut each: impl FnMut(&Outline)) -> Result<Payload, ScanError> {
+    scan_batch(batch, false, &mut |outline, _| each(outline))
+}
+
+/// As [`scan`], with each record's key.
+///
+/// # Errors
+/// As [`scan`], and for a key larger than [`KEY_BYTES_MAX`].
+pub fn scan_keys(
+    batch: &Batch<'_>,
+    mut each: impl FnMut(&Outline, Option<&[u8]>),
+) -> Result<Payload, ScanError> {
+    scan_batch(batch, true, &mut |outline, key| each(outline, outline.key_len.map(|_| key)))
+}
+
+type Visitor<'a> = dyn FnMut(&Outline, &[u8]) + 'a;
+
+fn scan_batch(
+    batch: &Batch<'_>,
+    loads_keys: bool,
+    each: &mut Visitor<'_>,
+) -> Result<Payload, ScanError> {
+    let header = batch.header();
+    if header.codec()? == Codec::None {
+        let len = Fields::new(batch.payload(), Codec::None).records(header, loads_keys, each)?;
+        return Ok(Payload { len, is_concatenated: false });
+    }
+    let mut fields = Fields::open(batch)?;
+    let len = fields.records(header, loads_keys, each)?;
+    Ok(Payload { len, is_concatenated: fields.input.get_ref().is_concatenated() })
+}
+
+/// Reads record fields from a stream, never past the end of the current record.
+pub(super) struct Fields<R> {
+    input: R,
+    codec: Codec,
+    /// The current record, for errors.
+    index: u32,
+    position: usize,
+    record_end: usize,
+}
+
+impl<'a> Fields<BufReader<Decoder<'a>>> {
+    pub(super) fn open(batch: &Batch<'a>) -> Result<Self, CompressError> {
+        let codec = batch.header().codec()?;
+        let decoder =
+            Decoder::new(codec, batch.payload()).map_err(|error| damaged(codec, error))?;
+        let capacity = batch.payload().len().saturating_mul(16).clamp(1 << 10, BUFFER_BYTES);
+        Ok(Self::new(BufReader::with_capacity(capacity, decoder), codec))
+    }
+}
+
+impl<R: BufRead> Fields<R> {
+    fn new(input: R, codec: Codec) -> Self {
+        Self { input, codec, index: 0, position: 0, record_end: 0 }
+    }
+
+    /// Reads all records; returns the length of the stream.
+    fn records(
+        &mut self,
+        header: &Header,
+        loads_keys: bool,
+        each: &mut Visitor<'_>,
+    ) -> Result<usize, ScanError> {
+        let (mut key, mut last_delta) = (Vec::new(), -1);
+        let count = u32::try_from(header.record_count).unwrap_or(0);
+        for index in 0..count {
+            self.index = index;
+            let (size, timestamp) = self.begin_record(header)?;
+            let delta = self.varint()?;
+            if delta <= last_delta || delta > header.last_offset_delta {
+                return Err(RecordError::Offset { index, delta }.into());
+            }
+            last_delta = delta;
+            let key_len = if loads_keys { self.load_key(&mut key)? } else { self.skip_nullable()? };
+            let is_tombstone = self.skip_nullable()?.is_none();
+            for _ in 0..self.length()? {
+                self.skip_nullable()?.ok_or(RecordError::Length { index })?;
+                self.skip_nullable()?;
+            }
+            if self.remaining() > 0 {
+                return Err(RecordError::Extra { index, extra: self.remaining() }.into());
+            }
+            let offset = header.base_offset.saturating_add(i64::from(delta));
+            each(&Outline { size, offset, timestamp, key_len, is_tombstone }, &key);
+        }
+        // Reading to the end also verifies the codec's own checksum.
+        match self.input.fill_buf().map_err(|error| damaged(self.codec, error))?.len() {
+            0 => Ok(self.position),
+            extra => Err(RecordError::Extra { index: count, extra }.into()),
+        }
+    }
+
+    /// Reads a record up to its offset delta; returns its size and timestamp.
+    pub(super) fn begin_record(&mut self, header: &Header) -> Result<(usize, i64), ScanError> {
+        self.record_end = BATCH_LEN_MAX;
+        let size = self.length()?;
+        if size > self.remaining() {
+            return Err(CompressError::TooLarge { codec: self.codec, bound: BATCH_LEN_MAX }.into());
+        }
+        self.record_end = self.position + size;
+        let _attributes = self.byte()?;
+        let delta = self.zigzag(64)?;
+        let timestamp = match header.timestamp_type() {
+            TimestampType::CreateTime => header.base_timestamp.wrapping_add(delta),
+            TimestampType::LogAppendTime => header.max_timestamp,
+        };
+        Ok((size, timestamp))
+    }
+
+    /// Unread bytes of the current record.
+    pub(super) fn remaining(&self) -> usize {
+        self.record_end - self.position
+    }
+
+    /// Passes the next `count` bytes of the record to `sink`.
+    #[inline]
+    pub(super) fn copy(
+        &mut self,
+        mut count: usize,
+        mut sink: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> Result<(), ScanError> {
+        let (codec, truncated) = (self.codec, RecordError::Cut { index: self.index });
+        if count > self.remaining() {
+            return Err(truncated.into());
+        }
+        self.position += count;
+        while count > 0 {
+            let buffer = self.input.fill_buf().map_err(|error| damaged(codec, error))?;
+            let taken = buffer.len().min(count);
+            if taken == 0 {
+                return Err(truncated.into());
+            }
+            sink(&buffer[..taken]).map_err(|error| damaged(codec, error))?;
+            self.input.consume(taken);
+            count -= taken;
+        }
+        Ok(())
+    }
+
+    fn load_key(&mut self, key: &mut Vec<u8>) -> Result<Option<usize>, ScanError> {
+        let len = self.nullable_length()?;
+        if len > Some(KEY_BYTES_MAX) {
+            return Err(RecordError::Key { index: self.index }.into());
+        }
+        key.clear();
+        self.copy(len.unwrap_or(0), |bytes| io::Write::write_all(key, bytes))?;
+        Ok(len)
+    }
+
+    #[inline]
+    fn skip_nullable(&mut self) -> Result<Option<usize>, ScanError> {
+        let len = self.nullable_length()?;
+        self.copy(len.unwrap_or(0), |_| Ok(()))?;
+        Ok(len)
+    }
+
+    #[inline]
+    fn length(&mut self) -> Result<usize, ScanError> {
+        self.nullable_length()?.ok_or_else(|| self.invalid_length())
+    }
+
+    #[inline]
+    fn nullable_length(&mut self) -> Result<Option<usize>, ScanError> {
+        match self.varint()? {
+            -1 => Ok(None),
+            len => usize::try_from(len).map(Some).map_err(|_| self.invalid_length()),
+        }
+    }
+
+    #[inline]
+    fn varint(&mut self) -> Result<i32, ScanError> {
+        Ok(self.zigzag(32)? as i32)
+    }
+
+    /// A zigzag-encoded integer of at most `bits` bits.
+    #[inline]
+    fn zigzag(&mut self, bits: u32) -> Result<i64, ScanError> {
+        let (mut raw, mut shift) = (0u64, 0);
+        loop {
+            let byte = self.byte()?;
+            if bits - shift < 7 && byte >> (bits - shift) != 0 {
+                return Err(self.invalid_length());
+            }
+            raw |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(((raw >> 1) as i64) ^ -((raw & 1) as i64));
+            }
+            shift += 7;
+        }
+    }
+
+    #[inline]
+    fn byte(&mut self) -> Result<u8, ScanError> {
+        let buffer = self.input.fill_buf().map_err(|error| damaged(self.codec, error))?;
+        let byte = buffer.first().copied().filter(|_| self.position < self.record_end);
+        let byte = byte.ok_or(RecordError::Cut { index: self.index })?;
+        self.input.consume(1);
+        self.position += 1;
+        Ok(byte)
+    }
+
+    fn invalid_length(&self) -> ScanError {
+        RecordError::Length { index: self.index }.into()
+    }
+}
