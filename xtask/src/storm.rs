@@ -1,4 +1,4 @@
-//! `cargo xtask storm`: the storm, built for nothing but speed, for campaigns of thousands of seeds. For a few,
+//! `cargo xtask simulate`: the storm, built for nothing but speed, for campaigns of thousands of seeds. For a few,
 //! `cargo run -p sim --bin storm` is sooner done.
 //!
 //! ```text
@@ -7,8 +7,6 @@
 //!
 //! The storm's time is spread over all of the brokers' code, so it is the compiler that can save some. A seed tells the
 //! same story however the program is built. The profile is kept: one of older code makes the program slower, never wrong.
-//!
-//! How it is built is not in `Cargo.toml`, since each profile there is a part of all that campaigns try (ADR 0009).
 
 use std::fs;
 use std::path::{Path, PathBuf};

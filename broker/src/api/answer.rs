@@ -139,6 +139,15 @@ codes! {
     ApiVersionsResponse { [] }
     MetadataResponse { [] [topics] }
     DescribeClusterResponse { [] }
+    DescribeAclsResponse { [] }
+    CreateAclsResponse { [results] }
+    DeleteAclsResponse { [filter_results] }
+    DescribeClientQuotasResponse { [] }
+    DescribeUserScramCredentialsResponse { [] [results] }
+    DescribeProducersResponse { [topics partitions] }
+    ListConfigResourcesResponse { [] }
+    DescribeTopicPartitionsResponse { [topics] }
+    AlterReplicaLogDirsResponse { [results partitions] }
     ValidateConfigResponse { [] }
     WatchMetadataResponse { [] }
     CreateTopicsResponse { [topics] }

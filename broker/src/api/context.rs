@@ -1,7 +1,7 @@
 //! What a handler may touch.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,24 @@ pub(crate) struct Context {
     pub(crate) old_client: OnceCell<Client>,
     /// Producers that will begin once their topic is known here.
     pub(crate) awaited: RefCell<Awaited>,
+}
+
+impl Context {
+    /// The context of a forwarded request, whose client has this IPv4 or IPv6 address.
+    pub(crate) fn on_behalf_of(&self, address: &[u8]) -> Rc<Self> {
+        let ip = <[u8; 4]>::try_from(address)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+        Rc::new(Self {
+            shard: Rc::clone(&self.shard),
+            listener: Arc::clone(&self.listener),
+            peer: ip.map_or(self.peer, |ip| SocketAddr::new(ip, 0)),
+            heartbeats_of: Cell::new(None),
+            client: OnceCell::new(),
+            old_client: OnceCell::new(),
+            awaited: RefCell::default(),
+        })
+    }
 }
 
 /// One request.

@@ -15,6 +15,7 @@ mod errors;
 mod forward;
 mod group;
 mod offsets;
+mod security;
 mod settings;
 mod topics;
 mod txn;
@@ -105,6 +106,15 @@ switchboard! {
         ApiVersions => cluster::api_versions,
         Metadata => cluster::metadata,
         DescribeCluster => cluster::describe_cluster,
+        DescribeAcls => security::describe_acls,
+        CreateAcls => security::create_acls,
+        DeleteAcls => security::delete_acls,
+        DescribeClientQuotas => security::describe_client_quotas,
+        DescribeUserScramCredentials => security::describe_user_scram_credentials,
+        DescribeProducers => data::describe_producers,
+        ListConfigResources => cluster::list_config_resources,
+        DescribeTopicPartitions => cluster::describe_topic_partitions,
+        AlterReplicaLogDirs => topics::alter_replica_log_dirs,
         ValidateConfig => upkeep::validate_config,
         WatchMetadata => upkeep::watch_metadata,
     }

@@ -89,6 +89,11 @@ impl Host {
             stirred: Notify::new(),
             releases_due: Notify::new(),
         });
+        // Partitions are opened by their first request, which must not be refused for that.
+        if let Some(groups) = load::empty(shard, id) {
+            host.log.set(Log::Read);
+            host.activate(shard, groups);
+        }
         spawn_local(Rc::clone(&host).live());
         spawn_local(Rc::clone(&host).release());
         host
@@ -304,27 +309,11 @@ impl Host {
     async fn live(self: Rc<Self>) {
         while !self.closed.get() {
             let Some(shard) = self.shard.upgrade() else { return };
-            let loaded = load::groups(&shard, self.id).await;
-            self.log.set(if loaded.is_ok() { Log::Read } else { Log::Unreadable });
+            let is_active = self.active.borrow().is_some();
+            let loaded = if is_active { Ok(()) } else { self.load(&shard).await };
             match loaded {
-                Ok((mut groups, end)) => {
-                    self.until_committed(&shard, end).await;
-                    let effects = groups.loaded(shard.now());
-                    let mut active = Active {
-                        groups,
-                        held: shard.shared.group_members.hold(0),
-                        next_token: 0,
-                        open: BTreeMap::new(),
-                        releases: VecDeque::new(),
-                    };
-                    self.carry_out(&shard, &mut active, effects);
-                    if self.closed.get() {
-                        return;
-                    }
-                    *self.active.borrow_mut() = Some(active);
-                    self.releases_due.notify_one();
-                    self.pass_time(&shard).await;
-                }
+                Ok(()) if self.closed.get() => return,
+                Ok(()) => self.pass_time(&shard).await,
                 Err(error) => {
                     let partition = format!("{CONSUMER_OFFSETS}-{}", self.id.index);
                     tracing::error!(%partition, error, "cannot load groups");
@@ -332,6 +321,37 @@ impl Host {
             }
             shard.shared.world.clock.sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Replays the log and starts serving its groups.
+    async fn load(self: &Rc<Self>, shard: &Rc<Shard>) -> Result<(), String> {
+        let loaded = load::groups(shard, self.id).await;
+        self.log.set(if loaded.is_ok() { Log::Read } else { Log::Unreadable });
+        let (groups, end) = loaded?;
+        self.until_committed(shard, end).await;
+        self.activate(shard, groups);
+        Ok(())
+    }
+
+    fn activate(self: &Rc<Self>, shard: &Rc<Shard>, mut groups: Groups) {
+        let effects = groups.loaded(shard.now());
+        let mut active = Active {
+            groups,
+            held: shard.shared.group_members.hold(0),
+            next_token: 0,
+            open: BTreeMap::new(),
+            releases: VecDeque::new(),
+        };
+        self.carry_out(shard, &mut active, effects);
+        if !self.closed.get() {
+            *self.active.borrow_mut() = Some(active);
+            self.releases_due.notify_one();
+        }
+    }
+
+    /// Whether the last attempt to read the log failed.
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.log.get() == Log::Unreadable
     }
 
     /// What was read from the log may be lost until it is committed, and so is told to nobody before.

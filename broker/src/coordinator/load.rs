@@ -18,6 +18,14 @@ use crate::shard::Shard;
 /// Bytes of log read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// The groups of a partition whose log is empty; `None` if there is something to read.
+pub(super) fn empty(shard: &Rc<Shard>, id: PartitionId) -> Option<Groups> {
+    let partition = shard.partition(id).ok()?;
+    let partition = partition.borrow();
+    let config = group_config(&shard.shared.state().settings.broker, &partition.settings.log);
+    (partition.log.state().end() == 0).then(|| Groups::new(config))
+}
+
 /// Replays the whole log; says where it ends. A record that does not decode is reported and passed over: losing one is
 /// better than losing the coordinator.
 pub(super) async fn groups(shard: &Rc<Shard>, id: PartitionId) -> Result<(Groups, Offset), String> {

@@ -90,6 +90,18 @@ impl Coordinator {
         !self.hosts.borrow().values().any(|host| host.is_beginning())
     }
 
+    /// Whether this shard leads a partition of `__consumer_offsets` that it cannot read.
+    pub(crate) fn has_unreadable(&self, shard: &Shard) -> bool {
+        let state = shard.shared.state();
+        let Some(topic) = state.image.topic(CONSUMER_OFFSETS) else { return false };
+        let is_led_here = |id: &PartitionId| {
+            id.topic == topic.id
+                && topic.partition(id.index).is_some_and(|it| it.leader == Some(shard.shared.node))
+        };
+        self.hosts.borrow().values().any(|host| host.is_unreadable())
+            || shard.unreadable().iter().any(is_led_here)
+    }
+
     /// Offsets of deleted topics go.
     pub(crate) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         for host in self.all() {

@@ -1,5 +1,5 @@
-//! One client connection: requests are started in the order they arrive and answered in that order;
-//! a second may start before the first is answered.
+//! One client connection. Requests take effect and are answered in the order in which they arrive: each waits for
+//! the one before it, unless both are of the same [`PIPELINED`] API.
 //!
 //! ```text
 //! socket -> Frames -> start(frame) -> running (in order) -> Output -> socket
@@ -35,6 +35,10 @@ const SLOWEST_OTHERS: u32 = 256 << 10;
 /// These wait for other members, for as long as those may take. What they have brought is their group's by then, and
 /// counted there: the part of the memory budget that they came in with is for the requests of those that they wait for.
 const TAKEN_IN: [i16; 2] = [ApiKey::JoinGroup as i16, ApiKey::SyncGroup as i16];
+
+/// APIs whose handlers queue their work in order, so that consecutive requests can wait for disks and replicas together.
+const PIPELINED: [i16; 3] =
+    [ApiKey::Produce as i16, ApiKey::OffsetCommit as i16, ApiKey::QuorumMessage as i16];
 
 /// What a handler gives the connection.
 pub(crate) enum Reply {
@@ -93,10 +97,9 @@ struct Connection<F> {
     scratch: Rc<RefCell<Vec<u8>>>,
     frames: Frames,
     running: FuturesOrdered<LocalFuture<(Reply, Option<Grant>)>>,
-    /// The last request that was started is a Fetch. Its answer may be large, so none is started after it until
-    /// it is answered, as in Kafka.
-    is_fetching: bool,
-    /// Requests that wait for that. They are read, so that it shows when the client leaves.
+    /// The API of the running requests, if more of them may start.
+    pipelined: Option<i16>,
+    /// Requests that wait for the running ones. They are read, so that it shows when the client leaves.
     held: VecDeque<Frame>,
     output: Output,
     /// Nothing was answered yet. Clients take the end of such a connection for an answer: it speaks TLS, or does not. So it
@@ -136,7 +139,7 @@ where
         scratch,
         frames: Frames::new(governor, Rc::clone(&limits.frame_bytes_max)),
         running: FuturesOrdered::new(),
-        is_fetching: false,
+        pipelined: None,
         held: VecDeque::new(),
         output: Output::default(),
         is_new: true,
@@ -253,12 +256,14 @@ where
             && !self.is_full()
     }
 
-    /// Starts what was read and need not wait for a Fetch; tells whether there was something.
+    /// Starts what was read and need not wait; tells whether there was something.
     fn start_held(&mut self, clock: &dyn Clock) -> bool {
         let mut started = false;
-        while !self.is_fetching || self.running.is_empty() {
-            let Some(Frame { api, bytes, grant }) = self.held.pop_front() else { break };
-            self.is_fetching = api == ApiKey::Fetch as i16;
+        while let Some(Frame { api, bytes, grant }) = self
+            .held
+            .pop_front_if(|next| self.running.is_empty() || self.pipelined == Some(next.api))
+        {
+            self.pipelined = PIPELINED.contains(&api).then_some(api);
             let answer = (self.start)(bytes);
             let grant = (!TAKEN_IN.contains(&api)).then_some(grant);
             self.running.push_back(Box::pin(async move { (answer.await, grant) }));

@@ -12,7 +12,8 @@ pub(crate) async fn handle(call: Call, request: EnvelopeRequest) -> EnvelopeResp
     if !call.shared().leadership().is_me {
         return forward::refused(ErrorCode::NotController);
     }
-    match start_here(&call.context, BytesMut::from(&*request.request_data)).await {
+    let context = call.context.on_behalf_of(&request.client_host_address);
+    match start_here(&context, BytesMut::from(&*request.request_data)).await {
         Reply::Send(pieces) => EnvelopeResponse {
             response_data: Some(forward::unframed(pieces)),
             ..Default::default()

@@ -30,6 +30,7 @@ use world::tasks::Turns;
 use super::super::context::Call;
 use super::super::errors::KafkaCode;
 use super::super::{Body, number, reject};
+use super::empty_batches::without_empty_batches;
 use super::fetch_request::{Terms, read_request};
 use super::found::{Found, NO_NEWS};
 use super::leader_hint::Leaders;
@@ -409,6 +410,9 @@ fn read_one(
         let asked = LeaderEpoch(wanted.last_fetched_epoch);
         found.diverging = match partition.log.end_offset_for_epoch(asked) {
             Some((epoch, end)) if epoch < asked || end < wanted.fetch_offset => Some((epoch, end)),
+            None if !reader.is_replica() && asked > partition.settings.place.leader_epoch => {
+                return Found::refused(*slot, ErrorCode::OffsetOutOfRange);
+            }
             Some(_) | None => None,
         };
         if found.diverging.is_some() {
@@ -526,11 +530,14 @@ async fn finish(
     }
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mut leaders = Leaders::default();
-    for (one, include) in found.into_iter().zip(answer.include) {
+    for (mut one, include) in found.into_iter().zip(answer.include) {
         if !include {
             continue;
         }
         one.count(call.shard().counts(), terms.reader.is_replica());
+        if !terms.reader.is_replica() {
+            one.records = without_empty_batches(one.records);
+        }
         let (topic, index) = &keys[one.slot];
         let (name, id) = match topic {
             TopicKey::Id(id) => (Str::default(), *id),

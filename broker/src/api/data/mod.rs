@@ -1,6 +1,8 @@
 //! Records in, records out, and where they are.
 
 pub(super) mod delete_records;
+pub(super) mod describe_producers;
+mod empty_batches;
 pub(super) mod fetch;
 mod fetch_request;
 mod found;

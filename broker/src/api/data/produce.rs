@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use wire::produce::response::{
     BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
-use wire::record::Header;
+use wire::record::{Codec, Header};
 use wire::visit::TopicRef;
 use wire::visit::produce::Produce;
 use wire::{ErrorCode, ProduceResponse, Str, Uuid};
@@ -31,6 +31,10 @@ use crate::partition::{Acks, AppendOutcome, Missing, PartitionId, Refused};
 /// Answers name leaders from here on (KIP-951).
 const HINTS_SINCE: i16 = 10;
 
+/// The first version that may carry zstd (KIP-110).
+const ZSTD_SINCE: i16 = 7;
+/// A request's timeout is for replication. A leader that is the only in-sync replica gets at least this long for its own disk.
+const LOCAL_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// So many producers are awaited on one connection.
 const AWAITED_MAX: usize = 1000;
 
@@ -80,6 +84,8 @@ struct Part {
     name: Str,
     id: Uuid,
     index: i32,
+    /// Whether the ISR has other members than the leader.
+    is_replicated: bool,
     sent: Result<oneshot::Receiver<AppendOutcome>, (ErrorCode, Option<Str>)>,
 }
 
@@ -90,11 +96,8 @@ pub(crate) fn handle(call: Call, body: Body) -> impl Future<Output = Reply> {
     async move {
         match begun {
             Ok(Begun { acks, timeout_ms, parts }) => {
-                let deadline = (acks == -1).then(|| {
-                    let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-                    call.shared().world.clock.sleep(timeout)
-                });
-                answer(call, parts, acks, deadline).await
+                let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+                answer(call, parts, acks, timeout).await
             }
             Err(reason) => reject(&call, reason).await,
         }
@@ -112,7 +115,7 @@ fn begin(call: &Call, body: Body) -> Result<Begun, String> {
     let (acks, timeout_ms, wanted) = read(call, &frame, at)?;
     let mut parts = Vec::with_capacity(wanted.len());
     let (mut cut, frame_bytes) = (0, frame.len());
-    for Wanted { name, id, index, records, target } in wanted {
+    for Wanted { name, id, index, records, target, is_replicated } in wanted {
         let sent = match (target, records) {
             (Err(code), _) => Err((code, None)),
             (Ok(_), None) => {
@@ -125,7 +128,7 @@ fn begin(call: &Call, body: Body) -> Result<Begun, String> {
                 Ok(append(call, target, batch, acks))
             }
         };
-        parts.push(Part { name, id, index, sent });
+        parts.push(Part { name, id, index, is_replicated, sent });
     }
     Ok(Begun { acks, timeout_ms, parts })
 }
@@ -136,6 +139,7 @@ struct Wanted {
     id: Uuid,
     index: i32,
     records: Option<Range<usize>>,
+    is_replicated: bool,
     target: Result<PartitionId, ErrorCode>,
 }
 
@@ -168,6 +172,12 @@ fn read(call: &Call, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>),
                 Some(topic) if topic.partition(partition.index).is_none() => {
                     Err(ErrorCode::UnknownTopicOrPartition)
                 }
+                Some(_)
+                    if call.version < ZSTD_SINCE
+                        && header.is_some_and(|it| it.codec() == Ok(Codec::Zstd)) =>
+                {
+                    Err(ErrorCode::UnsupportedCompressionType)
+                }
                 Some(topic) => Ok(PartitionId { topic: topic.id, index: partition.index }),
             };
             let index = partition.index;
@@ -176,7 +186,16 @@ fn read(call: &Call, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>),
             {
                 call.shared().refused(call.shard(), log, first);
             }
-            Wanted { name: Str::from(name), id, index, records: partition.records, target }
+            let is_replicated =
+                topic.and_then(|it| it.partition(index)).is_some_and(|it| it.isr.len() > 1);
+            Wanted {
+                name: Str::from(name),
+                is_replicated,
+                id,
+                index,
+                records: partition.records,
+                target,
+            }
         })
         .collect();
     Ok((request.acks, request.timeout_ms, wanted))
@@ -192,17 +211,12 @@ fn append(
     call.shared().append(call.shard(), target, batch, Origin::Client, acks)
 }
 
-async fn answer(
-    call: Call,
-    parts: Vec<Part>,
-    acks: i16,
-    mut deadline: Option<world::clock::LocalFuture<()>>,
-) -> Reply {
+async fn answer(call: Call, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {
     let _waiting = call.shard().counts().producing.enter();
     let mut responses: Vec<TopicProduceResponse> = Vec::new();
     let mut leaders = Leaders::default();
     let mut failure = None;
-    for Part { name, id, index, sent } in parts {
+    for Part { name, id, index, is_replicated, sent } in parts {
         let mut partition = PartitionProduceResponse {
             index,
             base_offset: -1,
@@ -211,7 +225,12 @@ async fn answer(
             ..Default::default()
         };
         match sent {
-            Ok(told) => fill(&mut partition, wait(told, deadline.as_mut()).await),
+            Ok(told) => {
+                let timeout =
+                    if is_replicated { timeout } else { timeout.max(LOCAL_WRITE_TIMEOUT) };
+                let deadline = (acks == -1).then_some(call.began + timeout);
+                fill(&mut partition, wait(&call, told, deadline).await);
+            }
             Err((code, message)) => {
                 partition.error_code = number(code);
                 partition.error_message = message;
@@ -259,15 +278,16 @@ async fn answer(
 
 /// How an append ended; `None` when the client's patience did first. The append itself goes on.
 async fn wait(
+    call: &Call,
     told: oneshot::Receiver<AppendOutcome>,
-    deadline: Option<&mut world::clock::LocalFuture<()>>,
+    deadline: Option<Duration>,
 ) -> Option<AppendOutcome> {
     let stopping = Err(Refused::Missing(Missing::Stopping));
     let Some(deadline) = deadline else { return Some(told.await.unwrap_or(stopping)) };
     tokio::select! {
         biased;
         outcome = told => Some(outcome.unwrap_or(stopping)),
-        () = deadline => None,
+        () = async { call.shared().world.clock.sleep_until(deadline).await } => None,
     }
 }
 

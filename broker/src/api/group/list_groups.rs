@@ -1,5 +1,5 @@
-//! Answers ApiKey 16, ListGroups: every group that this broker coordinates, on all of its shards. As in Kafka, groups
-//! whose log cannot be read are left out, and those of all others told.
+//! Answers ApiKey 16, ListGroups: every group that this broker coordinates, on all of its shards. If a log
+//! cannot be read, the other groups are listed with `KAFKA_STORAGE_ERROR`, so that the list is not taken as complete.
 
 use std::rc::Rc;
 
@@ -17,16 +17,24 @@ const TYPE: &str = "classic";
 
 pub(crate) async fn handle(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
     let shared = call.shared();
-    let mut groups = Vec::new();
+    let (mut groups, mut error_code) = (Vec::new(), 0);
     for index in 0..shared.shards() {
-        let list = |shard: &Rc<Shard>| shard.coordinator.look_at_all(Groups::list);
+        let list = |shard: &Rc<Shard>| {
+            let listed = shard.coordinator.look_at_all(Groups::list);
+            listed.map(|listed| (listed, shard.coordinator.has_unreadable(shard)))
+        };
         let listed = if index == call.shard().index {
             Some(list(call.shard()))
         } else {
             shared.shard(index).call(list).await
         };
         match listed {
-            Some(Ok(listed)) => groups.extend(listed.into_iter().flatten()),
+            Some(Ok((listed, is_incomplete))) => {
+                groups.extend(listed.into_iter().flatten());
+                if is_incomplete {
+                    error_code = number(ErrorCode::KafkaStorageError);
+                }
+            }
             Some(Err(unavailable)) => {
                 let error_code = number(unavailable.code());
                 return ListGroupsResponse { error_code, ..Default::default() };
@@ -44,7 +52,7 @@ pub(crate) async fn handle(call: Call, request: ListGroupsRequest) -> ListGroups
         group_type: Str::from_static(TYPE),
         ..Default::default()
     });
-    ListGroupsResponse { groups: groups.collect(), ..Default::default() }
+    ListGroupsResponse { error_code, groups: groups.collect(), ..Default::default() }
 }
 
 /// Names are compared without regard to case; no names let everything through.

@@ -58,6 +58,9 @@ async fn delete(
     request: &OffsetDeleteRequest,
     partitions: Vec<TopicPartition>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
     let group = Arc::from(&*request.group_id);
     let delete = Request::DeleteOffsets(DeleteOffsetsRequest { group, partitions });
     match ask(call.shard(), &request.group_id, delete).await {

@@ -36,6 +36,10 @@ pub(crate) async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTo
     match call.shared().control.decide(move |c| c.delete_topics(refs)).await {
         Ok(deleted) => {
             let gone: Vec<_> = deleted.iter().filter(|topic| topic.result.is_ok()).collect();
+            let (client, client_id) = (call.context.peer.ip(), call.client_id.as_deref());
+            for topic in &gone {
+                tracing::info!(topic = topic.name.as_deref(), %client, client_id, "deleted a topic");
+            }
             let ids: Vec<TopicId> = gone.iter().map(|topic| topic.id).collect();
             let asked = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
             // A client that creates the topic again at once finds its folders free.

@@ -5,6 +5,7 @@ mod by_topic;
 pub(super) use by_topic::by_topic;
 
 pub(super) mod alter_partition_reassignments;
+pub(super) mod alter_replica_log_dirs;
 pub(super) mod auto_create;
 pub(super) mod create_partitions;
 pub(super) mod create_topics;

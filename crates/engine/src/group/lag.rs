@@ -87,8 +87,7 @@ impl Position {
 
     /// The lag; the first record from [`Position::unread`] on was written at `written_at_ms`.
     pub fn lag(&self, log: Readable, written_at_ms: Option<i64>) -> Lag {
-        // Behind the last record is where its transaction ended.
-        let missed = if self.unread(log).is_some() { (log.start - self.offset).max(0) } else { 0 };
+        let missed = log.start.saturating_sub(self.offset.max(0)).max(0);
         Lag { records: log.end - self.offset, missed, unread_since_ms: written_at_ms }
     }
 }

@@ -498,6 +498,11 @@ impl Image {
         self.configs.get(resource).cloned().unwrap_or_default()
     }
 
+    /// The resources that have overrides.
+    pub fn configured(&self) -> impl Iterator<Item = &Resource> {
+        self.configs.keys()
+    }
+
     /// The first producer id that was never given away.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id

@@ -1,0 +1,107 @@
+//! Answers ApiKey 75, DescribeTopicPartitions: partitions with their eligible leader replicas, in pages (KIP-966).
+
+use std::collections::BTreeSet;
+
+use engine::BrokerId;
+use engine::metadata::{Partition, check_topic_name, is_internal};
+use wire::describe_topic_partitions::response::{
+    Cursor, DescribeTopicPartitionsResponsePartition as PartitionResult,
+    DescribeTopicPartitionsResponseTopic as TopicResult,
+};
+use wire::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, ErrorCode, Str};
+
+use super::super::context::Call;
+use super::super::number;
+use super::operations;
+
+/// Partitions in one response: the default of Kafka's `max.request.partition.size.limit`.
+const PAGE_MAX: i32 = 2000;
+
+pub(crate) async fn handle(
+    call: Call,
+    request: DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
+    let state = call.state();
+    let mut response = DescribeTopicPartitionsResponse { next_cursor: None, ..Default::default() };
+    let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
+    let (first_name, first_index) =
+        request.cursor.as_ref().map_or(("", 0), |it| (&*it.topic_name, it.partition_index));
+    if first_index < 0
+        || (request.cursor.is_some() && !names.is_empty() && !names.contains(first_name))
+    {
+        response.topics =
+            names.iter().map(|name| topic_result(name, ErrorCode::InvalidRequest)).collect();
+        return response;
+    }
+    if names.is_empty() {
+        names.extend(state.image.topics().map(|topic| &*topic.name));
+    }
+    let reachable = state.image.live_brokers().filter(|(_, it)| call.address_of(it).is_some());
+    let reachable: BTreeSet<BrokerId> = reachable.map(|(id, _)| id).collect();
+    let mut left = request.response_partition_limit.clamp(1, PAGE_MAX);
+    for name in names.split_off(first_name) {
+        let Some(topic) = state.image.topic(name) else {
+            let code = check_topic_name(name)
+                .map_or(ErrorCode::InvalidTopic, |()| ErrorCode::UnknownTopicOrPartition);
+            response.topics.push(topic_result(name, code));
+            continue;
+        };
+        let (first, mut partitions) =
+            (if name == first_name { first_index } else { 0 }, Vec::new());
+        for (partition_index, partition) in
+            (0..).zip(&topic.partitions).skip_while(|(index, _)| *index < first)
+        {
+            if left == 0 {
+                response.next_cursor = Some(Cursor {
+                    topic_name: Str::from(name),
+                    partition_index,
+                    ..Default::default()
+                });
+                break;
+            }
+            left -= 1;
+            partitions.push(describe(partition_index, partition, &reachable));
+        }
+        if !partitions.is_empty() || response.next_cursor.is_none() {
+            response.topics.push(TopicResult {
+                topic_id: topic.id,
+                partitions,
+                ..topic_result(name, ErrorCode::None)
+            });
+        }
+        if response.next_cursor.is_some() {
+            break;
+        }
+    }
+    response
+}
+
+fn topic_result(name: &str, code: ErrorCode) -> TopicResult {
+    TopicResult {
+        error_code: number(code),
+        name: Some(Str::from(name)),
+        is_internal: is_internal(name),
+        topic_authorized_operations: operations::TOPIC,
+        ..Default::default()
+    }
+}
+
+fn describe(
+    partition_index: i32,
+    partition: &Partition,
+    reachable: &BTreeSet<BrokerId>,
+) -> PartitionResult {
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+    let offline = partition.replicas.iter().filter(|id| !reachable.contains(id));
+    PartitionResult {
+        partition_index,
+        leader_id: partition.leader.filter(|id| reachable.contains(id)).map_or(-1, |id| id.0),
+        leader_epoch: partition.leader_epoch.0,
+        replica_nodes: ids(&partition.replicas),
+        isr_nodes: ids(&partition.isr),
+        eligible_leader_replicas: Some(ids(&partition.elr)),
+        last_known_elr: Some(Vec::new()),
+        offline_replicas: offline.map(|id| id.0).collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,46 @@
+//! Answers ApiKey 74, ListConfigResources (KIP-1142). Version 0 lists only client metrics subscriptions.
+
+use engine::metadata::Resource;
+use wire::list_config_resources::response::ConfigResource;
+use wire::{ErrorCode, ListConfigResourcesRequest, ListConfigResourcesResponse, Str};
+
+use super::super::context::Call;
+use super::super::number;
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
+
+pub(crate) async fn handle(
+    call: Call,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    let wanted = if call.version == 0 { vec![CLIENT_METRICS] } else { request.resource_types };
+    let mut types = vec![TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
+    if !wanted.iter().all(|it| types.contains(it)) {
+        let error_code = number(ErrorCode::UnsupportedVersion);
+        return ListConfigResourcesResponse { error_code, ..Default::default() };
+    }
+    types.retain(|it| wanted.is_empty() || wanted.contains(it));
+    let state = call.state();
+    let topics = state.image.topics().map(|topic| (TOPIC, Str::from(&*topic.name)));
+    let brokers = state
+        .image
+        .live_brokers()
+        .flat_map(|(id, _)| [BROKER, BROKER_LOGGER].map(|kind| (kind, Str::from(id.to_string()))));
+    let groups = state.image.configured().filter_map(|resource| match resource {
+        Resource::Group(name) => Some((GROUP, Str::from(&**name))),
+        _ => None,
+    });
+    let resources =
+        topics.chain(brokers).chain(groups).filter(|(kind, _)| types.contains(kind)).map(
+            |(resource_type, resource_name)| ConfigResource {
+                resource_name,
+                resource_type,
+                ..Default::default()
+            },
+        );
+    ListConfigResourcesResponse { config_resources: resources.collect(), ..Default::default() }
+}

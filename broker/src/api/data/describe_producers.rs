@@ -1,0 +1,63 @@
+//! Answers ApiKey 61, DescribeProducers: the idempotent producers that a replica knows (KIP-664).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use wire::describe_producers::response::{PartitionResponse, ProducerState, TopicResponse};
+use wire::{DescribeProducersRequest, DescribeProducersResponse, ErrorCode, Str, Uuid};
+
+use super::super::context::Call;
+use super::super::errors::KafkaCode;
+use super::super::number;
+use super::owners::ask_owners;
+use crate::partition::PartitionId;
+use crate::shard::Shard;
+
+pub(crate) async fn handle(
+    call: Call,
+    request: DescribeProducersRequest,
+) -> DescribeProducersResponse {
+    // A partition that is named repeatedly is described once, which bounds the response.
+    let mut wanted: BTreeMap<Str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics {
+        wanted.entry(topic.name).or_default().extend(topic.partition_indexes);
+    }
+    let (state, mut topics) = (call.state(), Vec::new());
+    for (name, indexes) in wanted {
+        let topic = state.image.topic(&name).map_or(Uuid::ZERO, |topic| topic.id);
+        let asks = indexes.iter().map(|&index| (PartitionId { topic, index }, ())).collect();
+        let answers = ask_owners(&call, asks, |shard, id, ()| producers(shard, id)).await;
+        let partitions = indexes.into_iter().zip(answers).map(|(partition_index, answer)| {
+            let (error_code, active_producers) =
+                match answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
+                    Ok(producers) => (0, producers),
+                    Err(code) => (number(code), Vec::new()),
+                };
+            PartitionResponse {
+                partition_index,
+                error_code,
+                active_producers,
+                ..Default::default()
+            }
+        });
+        topics.push(TopicResponse { name, partitions: partitions.collect(), ..Default::default() });
+    }
+    DescribeProducersResponse { topics, ..Default::default() }
+}
+
+fn producers(shard: &Rc<Shard>, id: PartitionId) -> Result<Vec<ProducerState>, ErrorCode> {
+    let partition = shard.partition(id).map_err(|missing| missing.code())?;
+    let partition = partition.borrow();
+    let states = partition.log.producers().iter().filter_map(|(producer_id, producer)| {
+        Some(ProducerState {
+            producer_id,
+            producer_epoch: producer.epoch.into(),
+            last_sequence: producer.last_sequence(),
+            last_timestamp: producer.batches().last()?.timestamp,
+            coordinator_epoch: producer.coordinator_epoch,
+            current_txn_start_offset: producer.transaction_first_offset.unwrap_or(-1),
+            ..Default::default()
+        })
+    });
+    Ok(states.collect())
+}

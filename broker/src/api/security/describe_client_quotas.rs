@@ -1,0 +1,16 @@
+//! Answers ApiKey 48, DescribeClientQuotas. No quota can be set, so no filter matches one.
+
+use wire::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+
+use super::super::context::Call;
+
+pub(crate) async fn handle(
+    _: Call,
+    _: DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
+    DescribeClientQuotasResponse {
+        entries: Some(Vec::new()),
+        error_message: None,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,43 @@
+//! Answers ApiKey 34, AlterReplicaLogDirs. A broker has one log directory, so the only valid move changes nothing.
+
+use std::path::Path;
+
+use wire::alter_replica_log_dirs::response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use wire::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ErrorCode};
+
+use super::super::context::Call;
+use super::super::number;
+
+pub(crate) async fn handle(
+    call: Call,
+    request: AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
+    let (state, shared, mut results) = (call.state(), call.shared(), Vec::new());
+    for dir in request.dirs {
+        let exists = Path::new(&*dir.path) == shared.log_dir.path();
+        for topic in dir.topics {
+            let known = state.image.topic(&topic.name);
+            let partitions = topic.partitions.iter().map(|&partition_index| {
+                let code = match known.and_then(|topic| topic.partition(partition_index)) {
+                    _ if !exists => ErrorCode::LogDirNotFound,
+                    None => ErrorCode::UnknownTopicOrPartition,
+                    Some(partition) if partition.replicas.contains(&shared.node) => ErrorCode::None,
+                    Some(_) => ErrorCode::ReplicaNotAvailable,
+                };
+                AlterReplicaLogDirPartitionResult {
+                    partition_index,
+                    error_code: number(code),
+                    ..Default::default()
+                }
+            });
+            results.push(AlterReplicaLogDirTopicResult {
+                partitions: partitions.collect(),
+                topic_name: topic.name,
+                ..Default::default()
+            });
+        }
+    }
+    AlterReplicaLogDirsResponse { results, ..Default::default() }
+}
