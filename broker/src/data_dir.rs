@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use engine::BrokerId;
+use storage::{LogDir, sealed};
 use wire::Uuid;
 use world::disk::LockGuard;
 use world::{Disk, World};
@@ -75,6 +76,15 @@ pub enum DataDirError {
         path: PathBuf,
         /// What is wrong.
         problem: String,
+    },
+    /// The directory was used before, and the quorum's files are gone.
+    #[error(
+        "{path} is missing; hint: restore it from a backup, or, if other brokers have all the \
+         data, empty the whole data directory"
+    )]
+    NoMetadata {
+        /// The metadata directory.
+        path: PathBuf,
     },
     /// The system refused.
     #[error("cannot use {path}: {source}{}", hint(source))]
@@ -147,6 +157,10 @@ impl DataDir {
         let (cluster_id, directory) = if disk.exists(&file) {
             let identity = Identity::read(disk, path, &file)?;
             identity.check(path, node, cluster_id)?;
+            // It would vote again in terms in which it has voted, or form a cluster without topics.
+            if LogDir::was_used(disk, path) && !disk.exists(&path.join(METADATA)) {
+                return Err(DataDirError::NoMetadata { path: path.join(METADATA) });
+            }
             (identity.cluster_id, identity.directory)
         } else {
             let fresh = || fresh_id(world).to_string();
@@ -159,6 +173,7 @@ impl DataDir {
             disk.write_atomic(&file, text.as_bytes()).map_err(failed)?;
             (cluster_id, directory)
         };
+        copy_identity(disk, path).map_err(failed)?;
         Ok(Self { path: path.to_owned(), cluster_id, directory, _lock: lock })
     }
 
@@ -180,13 +195,44 @@ impl DataDir {
 
     /// Where the quorum's files are.
     pub(crate) fn metadata(&self) -> PathBuf {
-        self.path.join("__cluster_metadata")
+        self.path.join(METADATA)
     }
 }
 
 /// Whether nobody has used a directory yet.
 pub(crate) fn is_new(disk: &dyn Disk, path: &Path) -> bool {
     !disk.exists(&path.join(IDENTITY))
+}
+
+/// Whether the file system of a directory that this process has locked ignores the case of names.
+pub(crate) fn ignores_case(disk: &dyn Disk, path: &Path) -> bool {
+    disk.exists(&path.join(".LOCK"))
+}
+
+/// Restores the identity file from its checksummed copy if they differ.
+fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let (file, copy) =
+        (path.join(IDENTITY), disk.read(&path.join(IDENTITY_COPY)).unwrap_or_default());
+    if let Some(text) = sealed::unseal(&copy)
+        && disk.read(&file)? != text.as_bytes()
+    {
+        tracing::warn!(path = %file.display(), "file is corrupt or was edited; restoring its copy");
+        disk.write_atomic(&file, text.as_bytes())?;
+    }
+    Ok(())
+}
+
+/// Makes that copy, unless it is current or the disk is full.
+fn copy_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let copy = path.join(IDENTITY_COPY);
+    let text = sealed::seal(&String::from_utf8_lossy(&disk.read(&path.join(IDENTITY))?));
+    if disk.read(&copy).is_ok_and(|bytes| bytes == text.as_bytes()) {
+        return Ok(());
+    }
+    match disk.write_atomic(&copy, text.as_bytes()) {
+        Err(error) if world::disk::is_full(&error) && !disk.exists(&copy) => Ok(()),
+        written => written,
+    }
 }
 
 fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn LockGuard>, DataDirError> {
@@ -204,6 +250,9 @@ fn fresh_id(world: &World) -> Uuid {
 
 /// Says whose the directory is.
 const IDENTITY: &str = "meta.properties";
+/// The same with a checksum.
+const IDENTITY_COPY: &str = "meta.properties.copy";
+const METADATA: &str = "__cluster_metadata";
 
 /// What that file says.
 struct Identity {
@@ -216,6 +265,7 @@ impl Identity {
     fn read(disk: &dyn Disk, path: &Path, file: &Path) -> Result<Self, DataDirError> {
         let failed = |source| DataDirError::Io { path: path.into(), source };
         let damaged = |problem: String| DataDirError::Damaged { path: file.to_owned(), problem };
+        restore_identity(disk, path).map_err(failed)?;
         let text = String::from_utf8(disk.read(file).map_err(failed)?);
         let text = text.map_err(|error| damaged(error.to_string()))?;
         let said: BTreeMap<String, String> =

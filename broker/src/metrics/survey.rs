@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use engine::tier::overdue_ms;
-use engine::{Now, Offset};
+use engine::{Now, Offset, TopicPartition};
 
 use crate::partition::{Partition, Role};
 use crate::shard::Shard;
@@ -17,7 +17,9 @@ pub(super) struct Survey {
     /// How many records the follower lacks that is furthest behind.
     pub(super) replica_lag: i64,
     /// Logs that could not be opened.
-    pub(super) offline_logs: usize,
+    pub(super) offline_logs: Vec<TopicPartition>,
+    /// Logs in which a read found a corrupt batch.
+    pub(super) damaged_logs: Vec<TopicPartition>,
     /// What is yet to be copied to the bucket.
     pub(super) backlog: Backlog,
 }
@@ -54,6 +56,9 @@ impl Survey {
     }
 
     fn look(&mut self, partition: &Partition, now: Now) {
+        if partition.has_corrupt_batch() {
+            self.damaged_logs.push(partition.name().clone());
+        }
         let Role::Leader(progress) = &partition.role else { return };
         let log = &partition.log;
         let (start, end) = (log.state().start(), log.state().end());
@@ -80,7 +85,8 @@ impl Survey {
             self.topics.entry(topic).or_default().add(logs);
         }
         self.replica_lag = self.replica_lag.max(other.replica_lag);
-        self.offline_logs += other.offline_logs;
+        self.offline_logs.extend(other.offline_logs);
+        self.damaged_logs.extend(other.damaged_logs);
         self.backlog.add(other.backlog);
     }
 }

@@ -175,6 +175,8 @@ pub(crate) struct Partition {
     unsettled: bool,
     /// From here on the log is to be copied again: a batch behind it is damaged.
     damaged_from: Option<Offset>,
+    /// The newest segment with a corrupt batch, if there is no other replica to copy it from.
+    corrupt_segment: Option<Offset>,
     lack: tier::Lack,
     /// What long polls are credited with once it is committed.
     uncommitted: Uncommitted,
@@ -231,6 +233,7 @@ impl Partition {
             cut_due: None,
             unsettled: false,
             damaged_from: None,
+            corrupt_segment: None,
             lack: tier::Lack::default(),
             uncommitted,
             dirty: false,

@@ -484,6 +484,10 @@ impl Partition {
     /// A read has met a damaged batch in the segment that begins at `from`. Other replicas have it: all from
     /// there on is to be copied again. The only replica keeps what it has.
     pub(crate) fn found_damage(&mut self, from: Offset) -> bool {
+        self.corrupt_segment = self
+            .corrupt_segment
+            .max(Some(from))
+            .filter(|_| self.settings.place.replicas.len() == 1);
         if self.gone || self.settings.place.replicas.len() == 1 {
             return false;
         }
@@ -503,6 +507,11 @@ impl Partition {
     /// Whether there is something to copy again.
     pub(crate) fn is_damaged(&self) -> bool {
         self.damaged_from.is_some()
+    }
+
+    /// Whether a read found a corrupt batch that has been neither replaced nor deleted since.
+    pub(crate) fn has_corrupt_batch(&self) -> bool {
+        self.is_damaged() || self.corrupt_segment.is_some_and(|base| self.log.has_segment_at(base))
     }
 
     /// Whether the controller is to be asked to take this replica's standing away. A leader keeps it while

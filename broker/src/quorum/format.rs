@@ -4,6 +4,7 @@
 //! quorum.vote        "KLMV" version u32 │ crc32c u32 │ vote
 //! quorum.snapshot    "KLMS" version u32 │ crc32c u32 │ last entry, membership, state
 //! quorum.history     "KLMH" version u32 │ crc32c u32 │ which history, if not the first
+//! quorum.synced      "KLMY" version u32 │ crc32c u32 │ first index that is not known to be synced
 //! quorum.log         "KLML" version u32 │ crc32c u32 │ last purged entry │ entry │ entry │ …
 //! entry              length u32 │ index u64 │ synced u64 │ crc32c u32 │ payload
 //! ```
@@ -26,6 +27,11 @@ const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 12;
 const ENTRY_HEADER_BYTES: usize = 24;
 
+/// What to do about a corrupt file.
+const REPAIR: &str = "if other brokers have all the data, empty this broker's data directory; \
+    otherwise restore the file from a backup, or run `klamm cluster recover --data-dir DIR` to \
+    continue with the metadata that is still readable";
+
 /// Which of the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -33,10 +39,12 @@ pub(super) enum Kind {
     Snapshot,
     History,
     Log,
+    Synced,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 4] = [Self::Vote, Self::Snapshot, Self::History, Self::Log];
+    pub(super) const ALL: [Self; 5] =
+        [Self::Synced, Self::Vote, Self::Snapshot, Self::History, Self::Log];
 
     fn magic(self) -> &'static [u8; 4] {
         match self {
@@ -44,6 +52,7 @@ impl Kind {
             Self::Snapshot => b"KLMS",
             Self::History => b"KLMH",
             Self::Log => b"KLML",
+            Self::Synced => b"KLMY",
         }
     }
 
@@ -53,6 +62,7 @@ impl Kind {
             Self::Snapshot => "quorum.snapshot",
             Self::History => "quorum.history",
             Self::Log => "quorum.log",
+            Self::Synced => "quorum.synced",
         }
     }
 }
@@ -62,22 +72,18 @@ impl Kind {
 pub(crate) enum StoreError {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error("{path}: not a klamm metadata file")]
+    #[error("{path}: corrupt, or not a Klamm metadata file; hint: {REPAIR}")]
     Foreign { path: PathBuf },
     #[error(
         "{path}: format {found}, but this version supports up to {VERSION}; hint: run a newer \
          version of klamm"
     )]
     Newer { path: PathBuf, found: u32 },
-    #[error(
-        "{path}: checksum mismatch; hint: restore the file from a backup (it has not been \
-         modified)"
-    )]
+    #[error("{path}: checksum mismatch; hint: {REPAIR}")]
     Damaged { path: PathBuf },
-    #[error(
-        "{path}: entry {index} at byte {position} is damaged, but later entries are intact; hint: \
-         restore the file from a backup (it has not been modified)"
-    )]
+    #[error("{path}: entries from {next} on are missing or corrupt; hint: {REPAIR}")]
+    Truncated { path: PathBuf, next: u64 },
+    #[error("{path}: entry {index} at byte {position} is corrupt; hint: {REPAIR}")]
     DamagedEntry { path: PathBuf, index: u64, position: usize },
     #[error(
         "{path}: quorum recovery was interrupted; hint: run `klamm cluster recover --data-dir {}` \

@@ -24,6 +24,7 @@ use super::codec::Code;
 use super::format::{Kind, StoreError, log_head, put_entry, scan, seal, unseal};
 use super::proposal::{Entry, LogId, Types, Vote};
 use super::room::Patient;
+use super::synced;
 
 /// Bytes of entries that one message to a follower holds, if it holds more than one entry.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -42,6 +43,8 @@ struct Inner {
     /// Held while the disk is at work, so that it gets one thing after the other.
     disk: Mutex<()>,
     patient: Patient,
+    /// The file of [`synced`].
+    marker: Arc<dyn File>,
 }
 
 /// What the disk holds, in memory, and the way to it.
@@ -110,6 +113,13 @@ impl LogStore {
         let bytes = disk.read(&path).map_err(failed(&path))?;
         let len = bytes.len();
         let scan = scan(&bytes.into(), &path)?;
+        let marker = folder.join(Kind::Synced.name());
+        let last = scan.entries.last().map(|(_, entry)| entry.log_id).or(scan.purged);
+        let next = last.map_or(0, |last| last.index + 1);
+        if next < synced::read(&**disk, &marker) {
+            return Err(StoreError::Truncated { path, next });
+        }
+        let marker = disk.open(&marker, OpenMode::Create).map_err(failed(&marker))?;
         if scan.end < len {
             tracing::warn!(
                 bytes = len - scan.end,
@@ -140,7 +150,7 @@ impl LogStore {
         };
         let (folder, state) = (folder.to_owned(), RefCell::new(state));
         let (disk, patient) = (Mutex::default(), Patient::new(world.clone()));
-        Ok(Self(Rc::new(Inner { world, folder, state, disk, patient })))
+        Ok(Self(Rc::new(Inner { world, folder, state, disk, patient, marker })))
     }
 
     /// Whether this voter has never promised nor stored anything.
@@ -184,13 +194,16 @@ impl LogStore {
             let bytes = std::mem::take(&mut state.unwritten);
             state.end += bytes.len() as u64;
             let end = state.end;
+            let (marker, next) = (Arc::clone(&self.0.marker), state.next_index());
             let write = move |_: &dyn world::Disk| {
                 let is_short = end + RESERVE_BYTES > reserved;
                 let reserved = if is_short { reserve(&*file, end) } else { reserved };
                 file.write_all_at(&[IoSlice::new(&bytes)], begin)?;
-                file.sync_data().map(|()| reserved)
+                file.sync_data()?;
+                synced::raise(&*marker, next.unwrap_or(0));
+                Ok(reserved)
             };
-            (std::mem::take(&mut state.unsynced), state.next_index(), write)
+            (std::mem::take(&mut state.unsynced), next, write)
         };
         if unsynced.is_empty() {
             return self.check();
@@ -327,7 +340,9 @@ impl RaftLogStorage<Types> for LogStore {
             state.end = kept.position;
             (Arc::clone(&state.file), state.end)
         };
+        let marker = Arc::clone(&self.0.marker);
         let cut = move |_: &dyn world::Disk| {
+            synced::clear(&*marker)?;
             file.set_len(end)?;
             let reserved = reserve(&*file, end);
             file.sync_data().map(|()| reserved)

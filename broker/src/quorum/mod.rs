@@ -36,6 +36,7 @@ mod room;
 mod runtime;
 mod serve;
 mod state_machine;
+mod synced;
 mod transport;
 mod voters;
 

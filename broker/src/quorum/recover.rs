@@ -17,7 +17,7 @@ use wire::Uuid;
 use world::{Disk, OpenMode, World};
 
 use super::codec::Code;
-use super::format::{Kind, StoreError, log_head, scan, seal, unseal};
+use super::format::{Kind, Scan, StoreError, log_head, scan, seal, unseal};
 use super::history::{self, History};
 use super::proposal::{Entry, LogId, Membership, StoredMembership, Vote, Voter};
 use super::state_machine::Meta;
@@ -117,7 +117,8 @@ impl Recovery {
         let disk = &*world.disk;
         let history = history::read(disk, &folder)?;
         let vote: Option<Vote> = match read(disk, &folder, Kind::Vote)? {
-            Some((bytes, path)) => Some(unseal(Kind::Vote, &bytes, &path)?),
+            // A new history starts, so the term of the last entry can replace a corrupt vote.
+            Some((bytes, path)) => unseal(Kind::Vote, &bytes, &path).ok(),
             None => None,
         };
         let Replayed { state, last, membership } = replay(disk, &folder, node)?;
@@ -189,6 +190,7 @@ impl Recovery {
         let snapshot = (meta, self.state.to_snapshot()).to_bytes();
         history::write(disk, folder, history)?;
         let path = |kind: Kind| folder.join(kind.name());
+        disk.write_atomic(&path(Kind::Synced), &[])?;
         disk.write_atomic(&path(Kind::Vote), &seal(Kind::Vote, &vote.to_bytes()))?;
         disk.write_atomic(&path(Kind::Snapshot), &seal(Kind::Snapshot, &snapshot))?;
         disk.write_atomic(&path(Kind::Log), &log_head(Some(self.last)))?;
@@ -227,7 +229,7 @@ fn replay(disk: &dyn Disk, folder: &Path, node: BrokerId) -> Result<Replayed, Re
         membership = meta.last_membership.membership().clone();
     }
     let entries = match read(disk, folder, Kind::Log)? {
-        Some((bytes, path)) => scan(&bytes, &path)?.entries,
+        Some((bytes, path)) => readable_entries(&bytes, &path)?.entries,
         None => Vec::new(),
     };
     for (_, Entry { log_id, payload }) in entries {
@@ -257,4 +259,15 @@ fn changed_ms(disk: &dyn Disk, folder: &Path) -> io::Result<i64> {
         }
     }
     Ok(newest)
+}
+
+/// The log up to its first corrupt entry.
+fn readable_entries(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
+    match scan(bytes, path) {
+        Err(StoreError::DamagedEntry { index, position, .. }) => {
+            tracing::warn!(index, "corrupt metadata entry: it and all later changes will be lost");
+            scan(&bytes.slice(..position), path)
+        }
+        scanned => scanned,
+    }
 }

@@ -23,7 +23,7 @@ use crate::partition::{
     FLUSHED_TOGETHER_MIN, Missing, Partition, PartitionId, PartitionRef, Settings, jobs_ended,
     resume_flush,
 };
-use crate::shared::Shared;
+use crate::shared::{REPAIR_HINT, Shared};
 
 /// A log that could not be opened.
 pub(super) struct Offline {
@@ -105,8 +105,10 @@ impl Shard {
                 // A broker that stayed would be in sync, be elected, and serve nothing.
                 self.shared.tell_disk(&error, error.is_full());
             }
-            let is_damaged = matches!(error, OpenError::Quarantined { .. });
-            (error.to_string(), is_damaged)
+            let is_damaged =
+                matches!(error, OpenError::Quarantined { .. } | OpenError::MissingStart { .. });
+            let hint = if is_damaged { format!("; hint: {REPAIR_HINT}") } else { String::new() };
+            (format!("{error}{hint}"), is_damaged)
         });
         Some(Opened { name, id, settings, log, flush: None })
     }
@@ -202,9 +204,9 @@ impl Shard {
         }
     }
 
-    /// How many logs could not be opened.
-    pub(crate) fn offline_logs(&self) -> usize {
-        self.offline.borrow().len()
+    /// The logs that could not be opened.
+    pub(crate) fn offline_logs(&self) -> Vec<TopicPartition> {
+        self.offline.borrow().values().map(|it| it.found.partition.clone()).collect()
     }
 
     pub(super) fn tail_cap(&self) -> usize {

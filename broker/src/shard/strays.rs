@@ -30,7 +30,7 @@ pub(super) async fn sort(shared: &Shared, image: &Image) -> Vec<Checkpoint> {
     for found in log_dir.found() {
         let partition = &found.partition;
         let topic = image.topic(&partition.topic);
-        let topic = topic.filter(|topic| found.topic_id.is_none_or(|id| id == topic.id));
+        let topic = topic.filter(|topic| found.may_belong_to(topic.id));
         match topic.and_then(|topic| topic.partition(partition.partition)) {
             Some(place) if place.replicas.contains(&shared.node) => {
                 kept.extend(log_dir.remembered(partition));
@@ -54,6 +54,8 @@ fn set_aside(log_dir: &LogDir, found: &FoundPartition) {
             path = %path.display(),
             "moved a stray partition directory aside; it will be deleted after a week"
         ),
+        // Only the checkpoints knew it.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
             tracing::error!(%partition, %error, "cannot move a stray partition directory aside");
         }

@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use storage::ReadError;
 
+/// What to do about a corrupt log.
+pub(crate) const REPAIR_HINT: &str = "if no other replica has the records, stop the broker and run \
+    `klamm repair log` on the partition's directory";
 /// Places that are remembered; more are not told.
 const PLACES_MAX: usize = 1000;
 

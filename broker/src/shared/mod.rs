@@ -27,6 +27,7 @@ use wire::{AllocateProducerIdsRequest, Uuid};
 use world::{World, watch};
 
 pub(crate) use self::connections::Refusal;
+pub(crate) use self::damage::REPAIR_HINT;
 pub(crate) use self::hindrance::Hindrance;
 pub(crate) use self::memory::{Governor, Grant, Held};
 pub(crate) use self::obeyed::LastTopic;
@@ -42,6 +43,7 @@ use self::readiness::Readiness;
 use self::storage_use::StorageUse;
 use self::throttles::Throttles;
 use crate::controller::{AskError, Departures, Fenced, Heard, Link, Membership};
+use crate::data_dir;
 use crate::metadata::{ControlRef, Recent, State};
 use crate::metrics::Metrics;
 use crate::partition::{Acks, AppendOutcome, PartitionId};
@@ -103,6 +105,8 @@ pub(crate) struct Shared {
     /// Which topic holds the folder of a name. A topic that is deleted and created again is another
     /// one, on another shard, and must not write into a folder that is about to be removed.
     folders: Mutex<BTreeMap<TopicPartition, TopicId>>,
+    /// Whether the data directory is on a case-insensitive file system.
+    pub(crate) ignores_case: bool,
     pub(crate) disk_failure: DiskFailure,
     pub(crate) hindrance: Hindrance,
     pub(crate) readiness: Readiness,
@@ -175,6 +179,7 @@ impl Shared {
         let broker = &settings.broker;
         Arc::new(Self {
             node: BrokerId(broker.node_id),
+            ignores_case: data_dir::ignores_case(&*world.disk, log_dir.path()),
             cluster_id,
             incarnation,
             log_dir,
@@ -266,18 +271,26 @@ impl Shared {
     /// Takes the folder of a partition for a topic; `false` while another topic still holds it.
     pub(crate) fn take_folder(&self, name: &TopicPartition, topic: TopicId) -> bool {
         let mut folders = self.folders.lock().expect("no panic while it is held");
-        *folders.entry(name.clone()).or_insert(topic) == topic
+        *folders.entry(self.folder_key(name)).or_insert(topic) == topic
+    }
+
+    /// Equal for partitions that would share a directory.
+    fn folder_key(&self, name: &TopicPartition) -> TopicPartition {
+        match self.ignores_case {
+            true => TopicPartition::new(name.topic.to_ascii_lowercase(), name.partition),
+            false => name.clone(),
+        }
     }
 
     /// The folder is about to be removed: nobody takes it, not even a new replica of the same topic.
     pub(crate) fn close_folder(&self, name: &TopicPartition) {
         let mut folders = self.folders.lock().expect("no panic while it is held");
-        folders.insert(name.clone(), Uuid::ZERO);
+        folders.insert(self.folder_key(name), Uuid::ZERO);
     }
 
     /// The folder is gone from its name.
     pub(crate) fn release_folder(&self, name: &TopicPartition) {
-        self.folders.lock().expect("no panic while it is held").remove(name);
+        self.folders.lock().expect("no panic while it is held").remove(&self.folder_key(name));
     }
 
     /// Waits until no folder belongs to these topics any more, at most for `patience`. One that opens its logs

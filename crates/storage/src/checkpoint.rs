@@ -1,77 +1,175 @@
-//! Kafka's checkpoint files: a number per partition, as text, replaced whole.
+//! The offset checkpoints of a log directory.
 //!
-//! ```text
-//! 0                      version
-//! 2                      entries
-//! orders 0 1042          topic, partition, offset
-//! orders 1 998
-//! ```
+//! They decide which records are deleted, so they are stored twice (ADR 0015): in Kafka's four text files, and together in
+//! `klamm-checkpoint`, which has a checksum and is written first. Either copy replaces the other if that is damaged. A text
+//! file without a check value was last written by Kafka or an older Klamm, and takes precedence.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::io;
 use std::path::Path;
 
+use engine::log::checkpoint_text::Entries;
 use engine::{Offset, TopicPartition};
 use world::Disk;
 
-use crate::error::OpenError;
+use crate::error::{OpenError, is_full};
+use crate::log_dir::Checkpoint;
+use crate::sealed;
 
-/// Everything below is on disk.
-pub(crate) const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
-/// The log starts here.
-pub(crate) const LOG_START: &str = "log-start-offset-checkpoint";
-/// Everything below was committed.
-pub(crate) const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
-/// Below, each key of a compacted log has one record. Only logs that may have gaps are named.
-pub(crate) const CLEANED: &str = "cleaner-offset-checkpoint";
+const COMBINED: &str = "klamm-checkpoint";
+const FORMAT: &str = "klamm-checkpoint 1\n";
+/// Ends each section of the combined file.
+const SEPARATOR: &str = "=\n";
+/// In the order in which they are written. The cleaner's is first: without it, a gap would be taken for damage.
+const FILES: [&str; 4] = [
+    "cleaner-offset-checkpoint",
+    "log-start-offset-checkpoint",
+    "recovery-point-offset-checkpoint",
+    "replication-offset-checkpoint",
+];
 
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// Replaces a checkpoint file, also on a full disk: nothing is removed from it before the checkpoints allow for
-/// that. Blocks.
-pub(crate) fn write<'a>(
-    disk: &dyn Disk,
-    path: &Path,
-    entries: impl ExactSizeIterator<Item = (&'a TopicPartition, Offset)>,
-) -> io::Result<()> {
-    let mut text = format!("0\n{}\n", entries.len());
-    for (partition, offset) in entries {
-        writeln!(text, "{} {} {offset}", partition.topic, partition.partition)
-            .expect("a string takes all");
-    }
-    disk.replace(path, text.as_bytes())
+/// The checkpoints as they are on disk. The fields are those of [`Checkpoint`].
+pub(crate) struct Checkpoints {
+    pub cleaned: Offsets,
+    pub log_starts: Offsets,
+    pub recovery_points: Offsets,
+    pub high_watermarks: Offsets,
 }
 
-/// Reads a checkpoint file; none is as good as an empty one. Blocks.
-pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Offsets, OpenError> {
-    let bytes = match disk.read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Offsets::new()),
-        Err(source) => return Err(OpenError::Io { path: path.to_owned(), source }),
-    };
-    if bytes.is_empty() && path.ends_with(CLEANED) {
-        // Kafka makes the file before it has cleaned anything.
-        return Ok(Offsets::new());
+impl Checkpoints {
+    /// Reads them; missing files count as empty. Blocks.
+    pub(crate) fn read(disk: &dyn Disk, root: &Path) -> Result<Self, OpenError> {
+        let mut copies = read_combined(disk, &root.join(COMBINED))?.unwrap_or_default().into_iter();
+        let [cleaned, log_starts, recovery_points, high_watermarks] =
+            FILES.map(|name| read_one(disk, &root.join(name), copies.next()));
+        Ok(Self {
+            cleaned: cleaned?,
+            log_starts: log_starts?,
+            recovery_points: recovery_points?,
+            high_watermarks: high_watermarks?,
+        })
     }
-    let damaged = |problem: String| OpenError::Checkpoint { path: path.to_owned(), problem };
-    let text = String::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
-    parse(&text).map_err(|line| damaged(format!("line {line} is malformed")))
+
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<Checkpoint> {
+        let (recovery_point, log_start) =
+            (self.recovery_points.get(partition), self.log_starts.get(partition));
+        Some(Checkpoint {
+            partition: partition.clone(),
+            recovery_point: *recovery_point.or(log_start.and(Some(&0)))?,
+            log_start: log_start.copied().unwrap_or(0),
+            high_watermark: self.high_watermarks.get(partition).copied().unwrap_or(0),
+            cleaned: self.cleaned.get(partition).copied(),
+        })
+    }
 }
 
-fn parse(text: &str) -> Result<Offsets, usize> {
-    let mut lines = text.lines();
-    if lines.next() != Some("0") {
-        return Err(1);
+/// Writes the checkpoints, skipping text files that have not changed.
+#[derive(Default)]
+pub(crate) struct Writer {
+    written: [String; 4],
+}
+
+impl Writer {
+    /// Works on a full disk too, where nothing can be deleted before this succeeds. Blocks.
+    pub(crate) fn write(
+        &mut self,
+        disk: &dyn Disk,
+        root: &Path,
+        all: &[Checkpoint],
+    ) -> io::Result<()> {
+        let mut sections: [String; 4] = Default::default();
+        for one in all {
+            let offsets = [
+                one.cleaned,
+                Some(one.log_start),
+                Some(one.recovery_point),
+                Some(one.high_watermark),
+            ];
+            for (lines, offset) in sections.iter_mut().zip(offsets) {
+                let (TopicPartition { topic, partition }, Some(offset)) = (&one.partition, offset)
+                else {
+                    continue;
+                };
+                writeln!(lines, "{topic} {partition} {offset}").expect("a string takes all");
+            }
+        }
+        let combined = sealed::seal(&format!("{FORMAT}{}", sections.join(SEPARATOR)));
+        let is_checked = match disk.replace(&root.join(COMBINED), combined.as_bytes()) {
+            Ok(()) => true,
+            // After an upgrade on a full disk, only the text files have space reserved.
+            Err(error) if is_full(&error) => {
+                remove_if_present(disk, &root.join(COMBINED))?;
+                false
+            }
+            Err(error) => return Err(error),
+        };
+        for ((name, lines), written) in FILES.iter().zip(&sections).zip(&mut self.written) {
+            let (path, text) = (root.join(name), Entries { lines, is_checked }.encode());
+            if text == *written {
+                continue;
+            }
+            written.clear();
+            // An empty file is written too: that reserves space for the day when it has entries.
+            match disk.replace(&path, text.as_bytes()) {
+                Ok(()) => *written = text,
+                Err(error) if is_full(&error) && lines.is_empty() && !disk.exists(&path) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
-    let count: usize = lines.next().and_then(|line| line.parse().ok()).ok_or(2usize)?;
-    let mut offsets = Offsets::new();
-    for (index, line) in lines.enumerate() {
-        let entry = parse_line(line).ok_or(index + 3)?;
-        offsets.insert(entry.0, entry.1);
+}
+
+/// Whether a broker has ever opened the logs in `root`.
+pub(crate) fn exist(disk: &dyn Disk, root: &Path) -> bool {
+    FILES.iter().any(|name| disk.exists(&root.join(name)))
+}
+
+fn remove_if_present(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    if disk.exists(path) { disk.remove_file(path) } else { Ok(()) }
+}
+
+fn read_bytes(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
+    match disk.read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(OpenError::Io { path: path.to_owned(), source }),
     }
-    if offsets.len() == count { Ok(offsets) } else { Err(2) }
+}
+
+fn read_combined(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<Offsets>>, OpenError> {
+    let Some(bytes) = read_bytes(disk, path)? else { return Ok(None) };
+    let body = sealed::unseal(&bytes).and_then(|text| text.strip_prefix(FORMAT));
+    let sections: Option<Vec<Offsets>> =
+        body.and_then(|body| body.split(SEPARATOR).map(parse).collect());
+    if sections.is_none() {
+        tracing::warn!(path = %path.display(), "corrupt checkpoint file; using its copy");
+    }
+    Ok(sections)
+}
+
+fn read_one(disk: &dyn Disk, path: &Path, copy: Option<Offsets>) -> Result<Offsets, OpenError> {
+    let Some(bytes) = read_bytes(disk, path)? else { return Ok(copy.unwrap_or_default()) };
+    let entries = str::from_utf8(&bytes).ok().and_then(Entries::decode);
+    match (entries.and_then(|it| Some((parse(it.lines)?, it.is_checked))), copy) {
+        (Some((_, true)), Some(copy)) => Ok(copy),
+        (Some((offsets, _)), _) => Ok(offsets),
+        (None, Some(copy)) => {
+            tracing::warn!(path = %path.display(), "corrupt checkpoint file; using its copy");
+            Ok(copy)
+        }
+        // Kafka creates the cleaner's file empty.
+        (None, None) if bytes.is_empty() && path.ends_with(FILES[0]) => Ok(Offsets::new()),
+        (None, None) => Err(OpenError::Checkpoint { path: path.to_owned() }),
+    }
+}
+
+fn parse(lines: &str) -> Option<Offsets> {
+    lines.lines().map(parse_line).collect()
 }
 
 fn parse_line(line: &str) -> Option<(TopicPartition, Offset)> {
@@ -84,28 +182,54 @@ fn parse_line(line: &str) -> Option<(TopicPartition, Offset)> {
 
 #[cfg(test)]
 mod tests {
+    use world::real::RealDisk;
+
     use super::*;
 
-    #[test]
-    fn an_empty_file_is_one_of_kafkas_that_has_cleaned_nothing_and_else_damage() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = world::real::RealDisk::new(folder.path().join("boot_id"));
-        let read = |name| {
-            let path = folder.path().join(name);
-            disk.open(&path, world::OpenMode::CreateNew).unwrap();
-            read(&disk, &path).map(|offsets| offsets.len()).ok()
-        };
-        assert_eq!((read(CLEANED), read(RECOVERY_POINT)), (Some(0), None));
+    fn checkpoint() -> Checkpoint {
+        Checkpoint {
+            partition: TopicPartition::new("t", 0),
+            recovery_point: 300,
+            log_start: 100,
+            high_watermark: 299,
+            cleaned: Some(200),
+        }
+    }
+
+    /// What is read after files were overwritten.
+    fn read_after(changes: &[(&str, &str)]) -> Result<Option<Checkpoint>, OpenError> {
+        let (disk, dir) = (RealDisk::default(), tempfile::tempdir().unwrap());
+        Writer::default().write(&disk, dir.path(), &[checkpoint()]).unwrap();
+        for (name, text) in changes {
+            disk.write_atomic(&dir.path().join(name), text.as_bytes()).unwrap();
+        }
+        Ok(Checkpoints::read(&disk, dir.path())?.get(&checkpoint().partition))
     }
 
     #[test]
-    fn damage_is_named_by_its_line() {
-        assert_eq!(parse("0\n1\nt 0 5\n").map(|offsets| offsets.len()), Ok(1));
-        assert_eq!(parse("0\n0\n").map(|offsets| offsets.len()), Ok(0));
-        assert_eq!(parse(""), Err(1));
-        assert_eq!(parse("1\n0\n"), Err(1));
-        assert_eq!(parse("0\n2\nt 0 5\n"), Err(2));
-        assert_eq!(parse("0\n1\nt 0 -5\n"), Err(3));
-        assert_eq!(parse("0\n1\nt 0 5 6\n"), Err(3));
+    fn one_damaged_file_is_replaced_by_its_copy() {
+        let flipped =
+            Entries { lines: "t 0 100\n", is_checked: true }.encode().replace(" 100", " 300");
+        for name in FILES.into_iter().chain([COMBINED]) {
+            for text in ["", "0\n1\nt 0", "1\n0\n", "0\n2\nt 0 1\n", "0\n1\nt 0 -1\n", &flipped] {
+                assert_eq!(
+                    read_after(&[(name, text)]).unwrap(),
+                    Some(checkpoint()),
+                    "{name}: {text:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_from_an_older_version_takes_precedence() {
+        assert_eq!(read_after(&[(FILES[1], "0\n1\nt 0 150\n")]).unwrap().unwrap().log_start, 150);
+    }
+
+    #[test]
+    fn without_a_copy_only_the_cleaners_file_may_be_empty() {
+        assert_eq!(read_after(&[(COMBINED, ""), (FILES[0], "")]).unwrap().unwrap().cleaned, None);
+        let error = read_after(&[(COMBINED, ""), (FILES[2], "")]).unwrap_err().to_string();
+        assert!(error.contains(FILES[2]) && error.contains("hint: delete"), "{error}");
     }
 }

@@ -139,13 +139,25 @@ pub enum OpenError {
         /// What is wrong.
         problem: String,
     },
-    /// A checkpoint file cannot be read as what it is.
-    #[error("{path} is damaged: {problem}")]
+    /// A checkpoint file is corrupt, and so is its copy.
+    #[error(
+        "{path} is corrupt and has no usable copy; hint: delete the file and start the broker, \
+         which rebuilds it from the logs (records removed with DeleteRecords may reappear)"
+    )]
     Checkpoint {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
-        problem: String,
+    },
+    /// The oldest segments are gone, although nothing deleted their records. The directory is left as it is.
+    #[error("{path} has no segment for offsets {start} to {}; if they are in the bucket, set \
+         remote.storage.enable=true on the topic and restart the broker", .first - 1)]
+    MissingStart {
+        /// The partition's directory.
+        path: PathBuf,
+        /// The log start offset.
+        start: Offset,
+        /// The base offset of the oldest segment.
+        first: Offset,
     },
     /// The folder belongs to another topic of the same name: one that was deleted, or a foreign disk.
     #[error("{path} belongs to topic id {found}, not {expected}")]

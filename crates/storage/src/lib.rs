@@ -18,6 +18,8 @@ pub mod log_dir;
 pub mod partition_log;
 mod producer_share;
 mod recover;
+pub mod repair;
+pub mod sealed;
 mod segment;
 mod swaps;
 mod tail;

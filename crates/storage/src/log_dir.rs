@@ -11,7 +11,7 @@ use engine::{Offset, TopicId, TopicPartition};
 use world::buffers::Buffers;
 use world::{Disk, OpenMode};
 
-use crate::checkpoint::{self, Offsets};
+use crate::checkpoint::{self, Checkpoints, Offsets};
 use crate::error::{OpenError, ReadError};
 use crate::partition_log::{PartitionLog, Parts};
 use crate::producer_share::{ProducerBudget, ProducerShare};
@@ -19,10 +19,10 @@ use crate::recover::{self, Opening};
 use crate::segment::fetch::BUFFER_BYTES;
 use crate::segment::name;
 use crate::tier::BucketSegment;
-use crate::topic_file::TopicFile;
+use crate::topic_file::{TopicFile, is_same_topic};
 
 /// Says that the last owner stopped cleanly. Kafka's name and content, so that either opens the other's.
-const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
+pub(crate) const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
 
 /// Names the boot during which all logs were last opened.
 const BOOT: &str = ".klamm_boot";
@@ -51,14 +51,11 @@ struct Inner {
     was_clean: bool,
     is_same_boot: bool,
     found: Vec<FoundPartition>,
-    recovery_points: Offsets,
-    log_starts: Offsets,
-    high_watermarks: Offsets,
-    cleaned: Offsets,
+    checkpoints: Checkpoints,
     /// Folders that were set aside, as far as they are still there.
     strays: Mutex<BTreeSet<PathBuf>>,
-    /// Held while checkpoints are written; whether the dir was closed.
-    is_closed: Mutex<bool>,
+    /// `None` once the directory is closed.
+    writer: Mutex<Option<checkpoint::Writer>>,
 }
 
 /// A partition's folder that was found at the start.
@@ -68,6 +65,13 @@ pub struct FoundPartition {
     pub partition: TopicPartition,
     /// From `partition.metadata`, if it is there.
     pub topic_id: Option<TopicId>,
+}
+
+impl FoundPartition {
+    /// Whether the directory may belong to the topic with this id.
+    pub fn may_belong_to(&self, topic_id: TopicId) -> bool {
+        self.topic_id.is_none_or(|found| is_same_topic(found, topic_id))
+    }
 }
 
 /// What became of the folders that were set aside.
@@ -147,14 +151,21 @@ impl LogDir {
                 found.push(FoundPartition { partition, topic_id });
             }
         }
+        let checkpoints = Checkpoints::read(&*disk, root)?;
+        // A directory that has vanished is reported when its log is opened. It must not pass for an empty log.
+        for (partition, end) in &checkpoints.recovery_points {
+            let path = root.join(partition.to_string());
+            let is_aside = |stray: &PathBuf| {
+                stray.to_string_lossy().starts_with(&format!("{}.", path.display()))
+            };
+            if *end > 0 && !disk.exists(&path) && !strays.iter().any(is_aside) {
+                found.push(FoundPartition { partition: partition.clone(), topic_id: None });
+            }
+        }
         found.sort_by(|a, b| a.partition.cmp(&b.partition));
         let marker = root.join(CLEAN_MARKER);
         let was_clean = disk.exists(&marker);
-        let read = |file: &str| checkpoint::read(&*disk, &root.join(file));
-        let recovery_points = read(checkpoint::RECOVERY_POINT)?;
-        let log_starts = read(checkpoint::LOG_START)?;
-        let high_watermarks = read(checkpoint::HIGH_WATERMARK)?;
-        let cleaned = read(checkpoint::CLEANED)?;
+
         if was_clean {
             disk.remove_file(&marker).and_then(|()| disk.sync_dir(root)).map_err(failed)?;
         }
@@ -168,12 +179,9 @@ impl LogDir {
             was_clean,
             is_same_boot,
             found,
-            recovery_points,
-            log_starts,
-            high_watermarks,
-            cleaned,
+            checkpoints,
             strays: Mutex::new(strays),
-            is_closed: Mutex::new(false),
+            writer: Mutex::new(Some(checkpoint::Writer::default())),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -209,14 +217,7 @@ impl LogDir {
     /// written again for a log that could not be opened: forgetting its recovery point would turn damage
     /// below it into a tail that may be cut.
     pub fn remembered(&self, partition: &TopicPartition) -> Option<Checkpoint> {
-        let inner = &*self.inner;
-        Some(Checkpoint {
-            partition: partition.clone(),
-            recovery_point: *inner.recovery_points.get(partition)?,
-            log_start: inner.log_starts.get(partition).copied().unwrap_or(0),
-            high_watermark: inner.high_watermarks.get(partition).copied().unwrap_or(0),
-            cleaned: inner.cleaned.get(partition).copied(),
-        })
+        self.inner.checkpoints.get(partition)
     }
 
     /// Moves the folder of a partition that is not to be here any more out of the way, so that a new topic of the
@@ -252,6 +253,16 @@ impl LogDir {
 
     fn strays(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
         self.inner.strays.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The directories that were set aside.
+    pub fn stray_paths(&self) -> Vec<PathBuf> {
+        self.strays().iter().cloned().collect()
+    }
+
+    /// Whether a broker has ever opened the logs in `root`.
+    pub fn was_used(disk: &dyn Disk, root: &Path) -> bool {
+        checkpoint::exist(disk, root)
     }
 
     /// Whether there are folders that were set aside.
@@ -310,7 +321,7 @@ impl LogDir {
         let dir = inner.root.join(partition.to_string());
         let known = read_topic_id(&*inner.disk, &dir)?;
         if let Some(found) = known
-            && found != topic_id
+            && !is_same_topic(found, topic_id)
         {
             return Err(OpenError::OtherTopic { path: dir, found, expected: topic_id });
         }
@@ -319,7 +330,7 @@ impl LogDir {
         let found = found.ok().and_then(|at| inner.found[at].topic_id);
         let is_its = known.is_some() || found.is_none_or(|found| found == topic_id);
         let remembered = |of: &Offsets| of.get(partition).copied().filter(|_| is_its);
-        let log_start = remembered(&inner.log_starts);
+        let log_start = remembered(&inner.checkpoints.log_starts);
         let opening = Opening {
             disk: &*inner.disk,
             dir,
@@ -327,19 +338,22 @@ impl LogDir {
             topic_id,
             config,
             // Without a checkpoint nothing is known to be safe below the first segment.
-            recovery_point: remembered(&inner.recovery_points),
+            recovery_point: remembered(&inner.checkpoints.recovery_points),
             log_start: log_start.unwrap_or(0),
             is_start_known: log_start.is_some(),
-            high_watermark: remembered(&inner.high_watermarks).unwrap_or(0),
-            cleaned: remembered(&inner.cleaned),
+            high_watermark: remembered(&inner.checkpoints.high_watermarks).unwrap_or(0),
+            cleaned: remembered(&inner.checkpoints.cleaned),
             tier,
             was_clean: inner.was_clean,
             is_same_boot: inner.is_same_boot,
             now_ms,
         };
         let (parts, recovered) = recover::open(opening)?;
-        if known.is_none() && !parts.segments.is_empty() {
+        if known != Some(topic_id) && !parts.segments.is_empty() {
             let path = parts.dir.join(name::PARTITION_METADATA);
+            if inner.was_clean {
+                tracing::warn!(path = %path.display(), "rewriting a missing or corrupt topic id");
+            }
             let written = inner.disk.write_atomic(&path, name::metadata_text(topic_id).as_bytes());
             written.map_err(|source| OpenError::Io { path, source })?;
         }
@@ -392,32 +406,9 @@ impl LogDir {
     /// # Errors
     /// The system's answer; [`io::ErrorKind::BrokenPipe`] once the dir was closed, which had the last word.
     pub fn write_checkpoints(&self, all: &[Checkpoint]) -> io::Result<()> {
-        let is_closed = self.inner.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
-        if *is_closed {
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the log dir was closed"));
-        }
-        self.write_all(all)
-    }
-
-    fn write_all(&self, all: &[Checkpoint]) -> io::Result<()> {
-        // First: a gap below the recovery point would be taken for damage.
-        let compacted: Vec<_> =
-            all.iter().filter_map(|one| Some((&one.partition, one.cleaned?))).collect();
-        let path = self.inner.root.join(checkpoint::CLEANED);
-        if !compacted.is_empty() || self.inner.disk.exists(&path) {
-            checkpoint::write(&*self.inner.disk, &path, compacted.into_iter())?;
-        }
-        type Pick = fn(&Checkpoint) -> Offset;
-        let files: [(&str, Pick); 3] = [
-            (checkpoint::LOG_START, |one| one.log_start),
-            (checkpoint::RECOVERY_POINT, |one| one.recovery_point),
-            (checkpoint::HIGH_WATERMARK, |one| one.high_watermark),
-        ];
-        for (file, pick) in files {
-            let entries = all.iter().map(|one| (&one.partition, pick(one)));
-            checkpoint::write(&*self.inner.disk, &self.inner.root.join(file), entries)?;
-        }
-        Ok(())
+        let mut writer = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = || io::Error::new(io::ErrorKind::BrokenPipe, "the log directory is closed");
+        writer.as_mut().ok_or_else(closed)?.write(&*self.inner.disk, &self.inner.root, all)
     }
 
     /// All logs were opened, and what a power loss had torn is cut off. As long as the machine stays up, the next start
@@ -451,9 +442,9 @@ impl LogDir {
     /// The system's answer.
     pub fn close(&self, all: &[Checkpoint]) -> io::Result<()> {
         // Whoever is slow knows less than the stop: what it writes must not come after it.
-        let mut is_closed = self.inner.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
-        *is_closed = true;
-        self.write_all(all)?;
+        let mut writer = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        *writer = None;
+        checkpoint::Writer::default().write(&*self.inner.disk, &self.inner.root, all)?;
         let marker = self.inner.root.join(CLEAN_MARKER);
         let file = self.inner.disk.open(&marker, OpenMode::Create)?;
         file.write_all_at(&[IoSlice::new(br#"{"version":0,"brokerEpoch":-1}"#)], 0)?;

@@ -30,6 +30,13 @@ impl TopicFile {
         let text = name::metadata_text(topic_id);
         let file = match disk.open(&path, OpenMode::CreateNew) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                // On a case-insensitive disk, two topics can name the same directory.
+                let owner = str::from_utf8(&disk.read(&path)?).ok().and_then(name::parse_metadata);
+                if let Some(owner) = owner.filter(|owner| !is_same_topic(*owner, topic_id)) {
+                    return Err(io::Error::other(format!(
+                        "the directory belongs to topic id {owner}"
+                    )));
+                }
                 return disk.write_atomic(&path, text.as_bytes());
             }
             opened => opened?,
@@ -38,4 +45,12 @@ impl TopicFile {
         *last() = Some((topic_id, file));
         Ok(())
     }
+}
+
+/// Whether an id read from the file names the topic `expected`.
+///
+/// The file has no checksum, but ids are random. One damaged character changes at most two bytes, and the chance that
+/// another topic's id is that close is below 2^-98.
+pub(crate) fn is_same_topic(found: TopicId, expected: TopicId) -> bool {
+    found.0.iter().zip(&expected.0).filter(|(a, b)| a != b).count() <= 2
 }

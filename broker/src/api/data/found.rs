@@ -18,7 +18,7 @@ use super::super::errors::KafkaCode;
 use super::super::number;
 use crate::metrics::{Counts, ReadFrom};
 use crate::partition::PartitionId;
-use crate::shared::Shared;
+use crate::shared::{REPAIR_HINT, Shared};
 use crate::tier::{self, Load, Unread};
 
 /// The reader waits for something else than the partition's end.
@@ -144,7 +144,8 @@ impl Found {
                 let code = if passes { ErrorCode::KafkaStorageError } else { error.code() };
                 self.error = number(code);
                 if shared.read_failed(id, &error) {
-                    tracing::error!(%error, "cannot read a partition");
+                    let hint = error.damaged_from().map(|_| REPAIR_HINT);
+                    tracing::error!(%error, hint, "cannot read a partition");
                 }
                 // Kafka tells offsets with OFFSET_OUT_OF_RANGE as well; clients look at log_start only.
                 (self.high_watermark, self.last_stable) = (-1, -1);

@@ -21,7 +21,9 @@ pub(crate) async fn create(shared: &Shared, request: CreateTopicsRequest) -> Cre
     let asked: Vec<NewTopic> =
         request.topics.iter().map(|topic| read(topic, shared.topic_dice())).collect();
     let validate_only = request.validate_only;
-    let decided = shared.control.decide(move |c| c.create_topics(asked, validate_only));
+    let ignores_case = shared.ignores_case;
+    let decided =
+        shared.control.decide(move |c| c.create_topics_on(asked, validate_only, ignores_case));
     let topics = match decided.await {
         Ok(results) => results.into_iter().map(|(name, result)| describe(name, result)).collect(),
         Err(error) => {

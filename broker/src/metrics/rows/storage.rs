@@ -2,6 +2,9 @@
 
 use crate::metrics::ReadFrom;
 
+/// Series per metric that names single logs.
+const LISTED_MAX: usize = 1000;
+
 metrics! {
     /// Total size of all logs on this broker.
     Gauge log_bytes() = |seen, to| to.value(seen.shared.storage.used());
@@ -34,7 +37,28 @@ metrics! {
     };
 
     /// Logs that could not be opened.
-    Gauge offline_logs() = |seen, to| to.value(seen.logs.offline_logs);
+    Gauge offline_logs() = |seen, to| to.value(seen.logs.offline_logs.len());
+
+    /// 1 for each log that could not be opened. At most 1,000 are listed.
+    Gauge log_offline(topic, partition) = |seen, to| {
+        for log in seen.logs.offline_logs.iter().take(LISTED_MAX) {
+            to.of(&[&log.topic, &log.partition.to_string()], 1u64);
+        }
+    };
+
+    /// 1 for each log in which a read found a corrupt batch that is still there. At most 1,000 are listed.
+    Gauge log_damaged(topic, partition) = |seen, to| {
+        for log in seen.logs.damaged_logs.iter().take(LISTED_MAX) {
+            to.of(&[&log.topic, &log.partition.to_string()], 1u64);
+        }
+    };
+
+    /// 1 for each directory that belongs to no replica on this broker and is deleted after a week. At most 1,000 are listed.
+    Gauge stray_logs(directory) = |seen, to| {
+        for path in seen.shared.log_dir.stray_paths().iter().take(LISTED_MAX) {
+            to.of(&[&path.to_string_lossy()], 1u64);
+        }
+    };
 
     /// Time taken to flush (fsync) written data to disk.
     Histogram flush_duration_seconds() = |seen, to| {

@@ -8,6 +8,7 @@
 use std::fmt::Write;
 use std::ops::Range;
 
+use super::checkpoint_text::Entries;
 use crate::ids::{LeaderEpoch, Offset};
 
 /// The first offset of a leader epoch.
@@ -144,11 +145,11 @@ impl Epochs {
 
     /// The content of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> String {
-        let mut text = format!("0\n{}\n", self.starts.len());
+        let mut text = String::new();
         for entry in &self.starts {
             writeln!(text, "{} {}", entry.epoch, entry.start).expect("a string takes all");
         }
-        text
+        Entries { lines: &text, is_checked: true }.encode()
     }
 
     /// Reads the content of `leader-epoch-checkpoint`.
@@ -156,12 +157,7 @@ impl Epochs {
     /// # Errors
     /// When a line is missing, malformed, or out of order.
     pub fn decode(text: &str) -> Result<Self, EpochsError> {
-        let mut lines = text.lines();
-        if lines.next() != Some("0") {
-            return Err(EpochsError { line: 1 });
-        }
-        let count: usize =
-            lines.next().and_then(|line| line.parse().ok()).ok_or(EpochsError { line: 2 })?;
+        let lines = Entries::decode(text).ok_or(EpochsError { line: 2 })?.lines.lines();
         let mut epochs = Self::default();
         for (index, line) in lines.enumerate() {
             let error = EpochsError { line: index + 3 };
@@ -177,9 +173,7 @@ impl Epochs {
             }
             epochs.starts.push(entry);
         }
-        if epochs.starts.len() != count {
-            return Err(EpochsError { line: 2 });
-        }
+
         Ok(epochs)
     }
 }

@@ -14,6 +14,7 @@
 //! `storage` carries these decisions out.
 
 pub mod admit;
+pub mod checkpoint_text;
 pub mod compact;
 pub mod config;
 pub mod epochs;

@@ -29,6 +29,16 @@ pub enum TopicNameError {
         /// The topic that exists.
         existing: String,
     },
+    /// Differs from an existing name in case only, and the disk would store both in one directory.
+    #[error(
+        "the name {name} collides with the topic {existing}: the broker's file system ignores case"
+    )]
+    CaseCollision {
+        /// The name.
+        name: String,
+        /// The topic that exists.
+        existing: String,
+    },
 }
 
 /// The longest name, so that `name-partition.log` and its suffixes fit a file system's 255 bytes.

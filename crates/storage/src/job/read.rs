@@ -16,6 +16,7 @@ use crate::partition_log::{ReadRequest, TimestampQuery};
 use crate::segment::fetch::{Origin, Place, ReadAt, Source};
 use crate::segment::index::{AbortedEntry, EntriesView, OffsetEntry, TimeEntry};
 use crate::segment::largest_timestamp;
+use crate::segment::lookup::Lookup;
 use crate::segment::search::{Wanted, newest};
 use crate::swaps::Look;
 
@@ -96,17 +97,21 @@ impl FileRead {
 
     fn read(&self) -> Result<Vec<Bytes>, ReadError> {
         for part in &self.parts {
-            let place = match &part.read_from {
-                ReadFrom::Place(place) => *place,
-                ReadFrom::Index(path, offsets, relative) => {
-                    let entry = offsets.floor(&*self.disk, path, *relative);
-                    Place::of(entry.map_err(|error| ReadError::io(path, error))?, part.base)
-                }
-            };
             let file = match &part.file {
                 Some(file) => Arc::clone(file),
                 None => open(&*self.disk, &part.path)?,
             };
+            let place = match &part.read_from {
+                ReadFrom::Place(place) => *place,
+                ReadFrom::Index(path, offsets, relative) => {
+                    let (disk, base, size) = (&*self.disk, part.base, part.size);
+                    let lookup =
+                        Lookup { disk, index: path, entries: offsets, log: &*file, base, size };
+                    let entry = lookup.floor(*relative);
+                    Place::of(entry.map_err(|error| ReadError::io(&part.path, error))?, base)
+                }
+            };
+
             let read_at = |buffer: &mut [u8], offset| file.read_at(buffer, offset);
             if let Some(pieces) = self.source(part, &read_at).fetch(place, &self.request)? {
                 return Ok(pieces);
@@ -212,8 +217,8 @@ impl TimestampSearch {
                 .times
                 .floor(&*self.disk, &segment.time_index, timestamp.saturating_sub(1))
                 .map_err(|error| ReadError::io(&segment.time_index, error))?;
-            let early = before.map_or(0, |entry| i64::from(entry.offset));
-            let found = self.walk(segment, early, |batch| wanted.find(batch))?;
+
+            let found = self.walk(segment, before, |batch| wanted.find(batch))?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -225,7 +230,7 @@ impl TimestampSearch {
     /// passes over a batch whose header claims less.
     fn largest(&self, segment: &SearchSegment) -> Result<i64, ReadError> {
         let mut largest = -1;
-        self.walk(segment, 0, |batch| {
+        self.walk(segment, None, |batch| {
             let claimed = largest_timestamp(batch.header());
             if claimed > largest
                 && let Some(found) = newest(batch, self.from)
@@ -237,12 +242,12 @@ impl TimestampSearch {
         Ok(largest)
     }
 
-    /// Gives the batches of a segment until `each` has found something: from the one on that holds the offset `relative` to
-    /// its base, or the log's start.
+    /// Gives the batches of a segment until `each` has found something: from the one on that holds the offset of
+    /// `after`, or the log's start.
     fn walk<T>(
         &self,
         segment: &SearchSegment,
-        relative: i64,
+        after: Option<TimeEntry>,
         each: impl FnMut(&Batch<'_>) -> Option<T>,
     ) -> Result<Option<T>, ReadError> {
         let file = open(&*self.disk, &segment.log)?;
@@ -257,11 +262,20 @@ impl TimestampSearch {
             epochs: &self.epochs,
             buffers: &self.buffers,
         };
-        // Where a batch begins, at or at most one interval before the one that holds the offset.
-        let place = |offset: Offset| {
-            let entry = segment.offsets.floor(&*self.disk, &segment.index, offset - segment.base);
-            let entry = entry.map_err(|error| ReadError::io(&segment.index, error))?;
-            Ok(Place::of(entry, segment.base))
+        let SearchSegment { index, offsets, base, size, .. } = segment;
+        let lookup = Lookup {
+            disk: &*self.disk,
+            index,
+            entries: offsets,
+            log: &*file,
+            base: *base,
+            size: *size,
+        };
+        let failed = |error| ReadError::io(&segment.log, error);
+        let place = |offset| Ok(Place::of(lookup.floor(offset - base).map_err(failed)?, *base));
+        let relative = match after {
+            Some(entry) if lookup.confirms(entry).map_err(failed)? => entry.offset.into(),
+            Some(_) | None => 0,
         };
         source.walk(self.from.max(segment.base.saturating_add(relative)), place, each)
     }

@@ -301,7 +301,7 @@ impl PartitionLog {
     }
 
     /// Whether a segment begins at `base`.
-    pub(crate) fn has_segment_at(&self, base: Offset) -> bool {
+    pub fn has_segment_at(&self, base: Offset) -> bool {
         self.segments.iter().any(|segment| segment.base == base)
     }
 

@@ -15,6 +15,7 @@ use super::{Behind, PartitionLog};
 use crate::error::AppendError;
 use crate::log_dir::Checkpoint;
 use crate::recover;
+use crate::segment::lookup::check_entry;
 use crate::segment::scan::{Depth, Scan};
 use crate::segment::{Segment, name};
 
@@ -189,7 +190,7 @@ fn indexed_before(
     let (Ok(offsets), Ok(times)) = (offsets, times) else { return Ok(before) };
     let count = offsets.partition_point(|entry| base + Offset::from(entry.offset) < to);
     let Some(last) = offsets[..count].last() else { return Ok(before) };
-    if recover::check_entry(file, base, segment.size, *last)?.is_err() {
+    if check_entry(file, base, segment.size, *last)?.is_err() {
         return Ok(before);
     }
     before.offsets = segment.offsets.clone();

@@ -39,7 +39,6 @@ mod segment;
 
 pub(crate) use folder::{keep_snapshots, list_snapshots, remove_segment, remove_snapshots};
 pub(crate) use producers::load_producers;
-pub(crate) use segment::check_entry;
 
 use folder::Folder;
 
@@ -69,6 +68,21 @@ impl Opening<'_> {
     /// not. A cut lowers the recovery point beforehand, so that holds after a clean stop as well.
     fn promised_end(&self) -> Option<Offset> {
         self.recovery_point.filter(|point| *point > self.log_start)
+    }
+
+    /// The start offset is checkpointed before segments are deleted, so a missing file never advances it: the other
+    /// replicas would delete their copies too.
+    fn check_first_segment(&self, first: Offset) -> Result<(), OpenError> {
+        let may_start_later =
+            self.tier.is_some() || self.config.tiering.is_some() || self.cleaned.is_some();
+        if first <= self.log_start
+            || may_start_later
+            || !self.is_start_known
+            || self.promised_end().is_none()
+        {
+            return Ok(());
+        }
+        Err(OpenError::MissingStart { path: self.dir.clone(), start: self.log_start, first })
     }
 
     /// Whether all below is in the bucket.
@@ -133,6 +147,7 @@ pub(crate) fn open(mut opening: Opening<'_>) -> Result<(Parts, Recovered), OpenE
         return Ok((Parts { has_epochs_file, ..parts }, recovered));
     }
     recovered.segments = folder.logs.len();
+    opening.check_first_segment(folder.logs[0].0)?;
     let mut walk = Walk::new(&opening, &folder);
     walk.run(&mut recovered)?;
     let Walk { mut segments, mut epochs, mut epochs_changed, has_epochs_file, .. } = walk;
@@ -323,6 +338,10 @@ impl<'a> Walk<'a> {
         };
         self.has_epochs_file = true;
         let decoded = std::str::from_utf8(&bytes).ok().and_then(|text| Epochs::decode(text).ok());
+        if decoded.is_none() {
+            let path = self.opening.dir.join(name::EPOCHS);
+            tracing::warn!(path = %path.display(), "corrupt leader epoch checkpoint; rebuilding it");
+        }
         self.epochs = decoded.unwrap_or_default();
     }
 

@@ -10,6 +10,7 @@ use wire::record::Header;
 use world::{Disk, OpenMode};
 
 use crate::segment::index::OffsetEntry;
+use crate::segment::lookup::Lookup;
 use crate::segment::scan::{Depth, Scan};
 use crate::segment::{Segment, name};
 
@@ -146,7 +147,9 @@ fn position_of(disk: &dyn Disk, dir: &Path, segment: &Segment, relative: i64) ->
         return Ok(0);
     }
     let path = name::file(dir, segment.base, name::INDEX);
-    let entry = segment.offsets.view(true).floor(disk, &path, relative)?;
+    let (base, size, entries) = (segment.base, segment.size, &segment.offsets.view(true));
+    let log = &*disk.open(&name::file(dir, base, name::LOG), OpenMode::Read)?;
+    let entry = Lookup { disk, index: &path, entries, log, base, size }.floor(relative)?;
     Ok(entry.map_or(0, |entry| u64::from(entry.position)))
 }
 
@@ -158,5 +161,5 @@ fn entry_below(disk: &dyn Disk, dir: &Path, segment: &Segment, position: u64) ->
     let path = name::file(dir, segment.base, name::INDEX);
     let all: Vec<OffsetEntry> = segment.offsets.view(true).all(disk, &path)?;
     let after = all.partition_point(|entry| u64::from(entry.position) <= position);
-    Ok(after.checked_sub(1).map_or(0, |index| u64::from(all[index].position)))
+    position_of(disk, dir, segment, all[..after].last().map_or(0, |entry| entry.offset.into()))
 }

@@ -16,6 +16,7 @@ use super::Opening;
 use super::folder::Folder;
 use crate::error::OpenError;
 use crate::segment::index::{AbortedEntry, Entries, Entry, OffsetEntry, TimeEntry, read_one};
+use crate::segment::lookup::{Lookup, check_entry};
 use crate::segment::scan::{Depth, Ending, Scan};
 use crate::segment::{Segment, name};
 
@@ -139,34 +140,16 @@ fn believe(
         Ok(!is_zero && entry.offset <= last.offset)
     })?;
     let last_time = times.checked_sub(1).map(|number| read_one(&*time_file, number)).transpose()?;
+    let (index, entries) = (path(name::INDEX), Entries::on_disk(offsets, false).view(false));
+    let lookup =
+        Lookup { disk: opening.disk, index: &index, entries: &entries, log, base, size: len };
+    // Retention deletes by this timestamp.
+    if !lookup.is_newest(last_time, last)? {
+        return Ok(Err("the time index does not match the log".to_owned()));
+    }
     let used = (offsets * OffsetEntry::LEN + times * TimeEntry::LEN) as u64;
     let has_more = offset_len + time_len > used;
     Ok(Ok(Believed { offsets, times, last_offset: Some(last), last_time, has_more }))
-}
-
-/// Whether the batch that `entry` names is there.
-pub(crate) fn check_entry(
-    log: &dyn File,
-    base: Offset,
-    len: u64,
-    entry: OffsetEntry,
-) -> io::Result<Result<(), String>> {
-    let mut scan =
-        Scan::new(log, u64::from(entry.position), len, base..Offset::MAX, Depth::Headers);
-    let expected = base + i64::from(entry.offset);
-    Ok(match scan.step()? {
-        Ok(seen) if seen.header.last_offset() == expected => Ok(()),
-        Ok(seen) => {
-            let (position, last) = (entry.position, seen.header.last_offset());
-            Err(format!(
-                "index maps offset {expected} to position {position}, but found offset {last}"
-            ))
-        }
-        Err(_) => Err(format!(
-            "index maps offset {expected} to position {}, which has no valid batch",
-            entry.position
-        )),
-    })
 }
 
 /// The first number below `count` for which `holds` does not; it holds for all before it.

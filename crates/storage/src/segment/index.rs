@@ -289,9 +289,13 @@ impl<T: Entry> EntriesView<T> {
         let mut found = None;
         while low < high {
             let middle = low + (high - low) / 2;
-            let entry: T = read_one(&*file, middle)?;
-            if entry.key() <= key {
-                found = Some(entry);
+            let entry: Option<T> = match read_one(&*file, middle) {
+                // In a truncated file, the entries before the cut still help.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
+                read => Some(read?),
+            };
+            if entry.is_some_and(|entry| entry.key() <= key) {
+                found = entry;
                 low = middle + 1;
             } else {
                 high = middle;

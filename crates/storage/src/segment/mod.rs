@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | names of files and folders | `name` |
 //! | the sparse indexes | `index` |
+//! | index lookups, checked against the log | `lookup` |
 //! | walking the batches of a file | `scan` |
 //! | reading batches for a fetch | `fetch` |
 //! | finding a record by its time | `search` |
@@ -22,6 +23,7 @@ use crate::job::Old;
 
 pub(crate) mod fetch;
 pub(crate) mod index;
+pub(crate) mod lookup;
 pub(crate) mod name;
 pub(crate) mod scan;
 pub(crate) mod search;

@@ -40,6 +40,20 @@ pub fn hollow(batch: &Batch<'_>) -> BytesMut {
     rewritten(batch, None, (batch.header().max_timestamp, 0), &[])
 }
 
+/// An empty batch that stands for `count` offsets whose records are gone.
+pub fn gap(base_offset: i64, count: i32, leader_epoch: i32) -> [u8; HEADER_LEN] {
+    // Timestamps, producer and sequence are -1.
+    let mut out = [0xff; HEADER_LEN];
+    out[8..12].copy_from_slice(&((HEADER_LEN - LENGTH_PREFIX) as i32).to_be_bytes());
+    out[16] = 2;
+    out[21..23].fill(0);
+    out[23..27].copy_from_slice(&(count - 1).to_be_bytes());
+    out[57..61].fill(0);
+    batch::stamp(&mut out, base_offset, leader_epoch);
+    batch::seal(&mut out);
+    out
+}
+
 /// The batch with all its records, which says from now on when it may go.
 ///
 /// # Errors

@@ -110,6 +110,8 @@ struct Batch {
     allowance: Allowance,
     /// Every name, by the form in which it collides.
     flattened: BTreeMap<String, String>,
+    /// Every name by its lower-case form, if the disk ignores case.
+    lowercase: Option<BTreeMap<String, String>>,
     ids: BTreeSet<TopicId>,
 }
 
@@ -122,10 +124,23 @@ impl Controller<'_> {
         topics: Vec<NewTopic>,
         validate_only: bool,
     ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
+        self.create_topics_on(topics, validate_only, false)
+    }
+
+    /// As [`Self::create_topics`], on a disk that may ignore the case of directory names.
+    pub fn create_topics_on(
+        &self,
+        topics: Vec<NewTopic>,
+        validate_only: bool,
+        ignores_case: bool,
+    ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
+        let names =
+            self.image.topics().map(|it| (it.name.to_ascii_lowercase(), it.name.to_string()));
         let mut times = count(topics.iter().map(|topic| topic.name.clone()));
         let mut batch = Batch {
             allowance: Allowance::new(self),
             flattened: self.flattened_names(),
+            lowercase: ignores_case.then(|| names.collect()),
             ids: BTreeSet::new(),
         };
         let mut decision = Decision::nothing(Vec::with_capacity(times.len()));
@@ -164,6 +179,9 @@ impl Controller<'_> {
         let replicas = self.new_replicas(topic, id)?;
         batch.allowance.take(replicas.len())?;
         batch.ids.insert(id);
+        if let Some(names) = &mut batch.lowercase {
+            names.insert(topic.name.to_ascii_lowercase(), topic.name.clone());
+        }
         batch.flattened.insert(flattened(&topic.name), topic.name.clone());
 
         let name: Arc<str> = topic.name.as_str().into();
@@ -190,6 +208,10 @@ impl Controller<'_> {
         check_topic_name(name)?;
         if self.image.topic(name).is_some() {
             return Err(CreateTopicError::Exists { name: name.to_owned() });
+        }
+        let same = batch.lowercase.as_ref().and_then(|all| all.get(&name.to_ascii_lowercase()));
+        if let Some(existing) = same.filter(|existing| *existing != name).cloned() {
+            return Err(TopicNameError::CaseCollision { name: name.to_owned(), existing }.into());
         }
         match batch.flattened.get(&flattened(name)) {
             Some(existing) => Err(CreateTopicError::Name(TopicNameError::Collision {

@@ -1,0 +1,261 @@
+//! Offline repair of a damaged log, for `klamm repair log`.
+//!
+//! Damaged bytes are cut out, and every valid batch before and after them is kept. Empty batches take the place of the lost
+//! offsets, so no offset is reused and committed offsets stay valid.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use engine::Offset;
+use engine::log::Epochs;
+use wire::record::{HEADER_LEN, Header, thin};
+use world::disk::LockGuard;
+use world::{Disk, File, OpenMode};
+
+use crate::checkpoint::{Checkpoints, Writer};
+use crate::error::OpenError;
+use crate::log_dir::{CLEAN_MARKER, Checkpoint};
+use crate::recover::remove_segment;
+use crate::segment::name;
+use crate::segment::scan::{Depth, Ending, Scan};
+
+const BUFFER_BYTES: u64 = 1 << 20;
+
+/// Why a log cannot be repaired.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    /// The path is not `DATA_DIR/TOPIC-N`.
+    #[error("{0} is not a partition directory; hint: pass a path such as DATA_DIR/orders-0")]
+    NotAPartition(PathBuf),
+    /// A broker holds the data directory.
+    #[error("{0} is in use; hint: stop the broker first")]
+    InUse(PathBuf),
+    /// The checkpoints cannot be read.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// A file cannot be read or written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// A part of a segment that a repair removes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// The segment's base offset.
+    pub segment: Offset,
+    /// The damaged bytes; empty if they are missing.
+    pub bytes: Range<u64>,
+    /// The offsets that are lost.
+    pub offsets: Range<Offset>,
+    /// What is wrong.
+    pub problem: String,
+    /// The leader epoch of the batch before.
+    epoch: i32,
+}
+
+/// A planned repair. Holds the data directory's lock.
+pub struct Repair<'a> {
+    disk: &'a dyn Disk,
+    root: &'a Path,
+    dir: &'a Path,
+    checkpoint: Checkpoint,
+    epochs: Epochs,
+    /// What [`Repair::remove_damage`] removes, in log order.
+    pub damage: Vec<Damage>,
+    /// Offsets from the log's start that have no local segment. Normal for a tiered topic.
+    pub missing_start: Range<Offset>,
+    _lock: Box<dyn LockGuard>,
+}
+
+impl<'a> Repair<'a> {
+    /// Verifies every batch in `dir`, an absolute path. Changes nothing. Blocks.
+    ///
+    /// # Errors
+    /// As [`RepairError`] says.
+    pub fn plan(disk: &'a dyn Disk, dir: &'a Path) -> Result<Self, RepairError> {
+        let not_a_partition = || RepairError::NotAPartition(dir.to_owned());
+        let partition = dir.file_name().and_then(|it| name::parse_dir(it.to_str()?));
+        let root = dir.parent().filter(|root| crate::checkpoint::exist(disk, root));
+        let (partition, root) = partition.zip(root).ok_or_else(not_a_partition)?;
+        let lock = disk.lock(&root.join(".lock")).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => RepairError::InUse(root.to_owned()),
+            _ => error.into(),
+        })?;
+        let checkpoint = match Checkpoints::read(disk, root)?.get(&partition) {
+            Some(checkpoint) => checkpoint,
+            None if disk.exists(dir) => Checkpoint {
+                partition,
+                recovery_point: 0,
+                log_start: 0,
+                high_watermark: 0,
+                cleaned: Some(0),
+            },
+            None => return Err(not_a_partition()),
+        };
+        let epochs = disk.read(&dir.join(name::EPOCHS)).ok();
+        let epochs = epochs
+            .and_then(|bytes| Epochs::decode(str::from_utf8(&bytes).ok()?).ok())
+            .unwrap_or_default();
+        let entries = if disk.exists(dir) { disk.read_dir(dir)? } else { Vec::new() };
+        let files = entries.iter().filter_map(|entry| name::parse(&entry.name));
+        let bases: Vec<Offset> =
+            files.filter(|(_, kind)| *kind == name::LOG).map(|(base, _)| base).collect();
+        let missing_start =
+            checkpoint.log_start..bases.first().copied().unwrap_or(checkpoint.recovery_point);
+        let mut repair = Self {
+            disk,
+            root,
+            dir,
+            checkpoint,
+            epochs,
+            damage: Vec::new(),
+            missing_start,
+            _lock: lock,
+        };
+        for (index, base) in bases.iter().enumerate() {
+            repair.check_segment(*base, bases.get(index + 1).copied())?;
+        }
+        Ok(repair)
+    }
+
+    fn check_segment(&mut self, base: Offset, next_base: Option<Offset>) -> io::Result<()> {
+        let file = self.disk.open(&name::file(self.dir, base, name::LOG), OpenMode::Read)?;
+        let (len, flushed) = (file.len()?, self.checkpoint.recovery_point);
+        let is_dense = self.checkpoint.cleaned.is_none();
+        let was_clean = flushed > 0 && self.disk.exists(&self.root.join(CLEAN_MARKER));
+        let end = next_base.unwrap_or(flushed);
+        let limit =
+            if next_base.is_some() || was_clean { end } else { base + Offset::from(i32::MAX) };
+        let (mut position, mut offset, mut epoch) = (0, base, 0);
+        loop {
+            let mut scan =
+                Scan::new(&*file, position, len, offset..limit, Depth::Checksums).dense(is_dense);
+            let problem = loop {
+                match scan.step()? {
+                    Ok(seen) if self.has_wrong_epoch(&seen.header) => {
+                        break "wrong leader epoch".to_owned();
+                    }
+                    Ok(seen) => {
+                        (position, offset, epoch) =
+                            (scan.position(), scan.next_offset(), seen.header.leader_epoch)
+                    }
+                    Err(Ending::Bad(problem)) => break problem,
+                    Err(Ending::End) if offset >= end || (!is_dense && next_base.is_some()) => {
+                        return Ok(());
+                    }
+                    Err(Ending::End) => break "the segment ends early".to_owned(),
+                }
+            };
+            let resumed = next_valid_batch(&*file, position + 1..len, offset..limit)?;
+            let (next_position, next_offset) = resumed.unwrap_or((len, end.max(offset)));
+            let (bytes, offsets) = (position..next_position, offset..next_offset);
+            self.damage.push(Damage { segment: base, bytes, offsets, problem, epoch });
+            (position, offset) = (next_position, next_offset);
+        }
+    }
+
+    /// The checksum does not cover the epoch. Above the recovery point, the epoch file may be out of date.
+    fn has_wrong_epoch(&self, header: &Header) -> bool {
+        header.base_offset < self.checkpoint.recovery_point
+            && self
+                .epochs
+                .epoch_of(header.base_offset)
+                .is_some_and(|it| it.0 != header.leader_epoch)
+    }
+
+    /// Rewrites the damaged segments. Each original stays beside its replacement as `*.log.damaged`. Blocks.
+    ///
+    /// # Errors
+    /// When a file cannot be written. It is safe to run the repair again.
+    pub fn remove_damage(&self) -> io::Result<()> {
+        for damage in self.damage.chunk_by(|a, b| a.segment == b.segment) {
+            let base = damage[0].segment;
+            let [log, temporary, swap, original] =
+                [name::LOG, "log.tmp", "log.swap", "log.damaged"]
+                    .map(|kind| name::file(self.dir, base, kind));
+            let (from, to) = (
+                self.disk.open(&log, OpenMode::Read)?,
+                self.disk.open(&temporary, OpenMode::Create)?,
+            );
+            to.set_len(0)?;
+            let mut position = 0;
+            for one in damage {
+                append_range(&*from, position..one.bytes.start, &*to)?;
+                to.write_all_at(&[IoSlice::new(&self.gaps(one)?)], to.len()?)?;
+                position = one.bytes.end;
+            }
+            append_range(&*from, position..from.len()?, &*to)?;
+            to.sync_data()?;
+            // From here on, a broker's start completes the replacement.
+            self.disk.rename(&temporary, &swap)?;
+            self.disk.sync_dir(self.dir)?;
+            self.disk.rename(&log, &original)?;
+            remove_segment(self.disk, self.dir, base)?;
+            self.disk.rename(&swap, &log)?;
+            self.disk.sync_dir(self.dir)?;
+        }
+        Ok(())
+    }
+
+    /// One empty batch for each leader epoch among the lost offsets.
+    fn gaps(&self, damage: &Damage) -> io::Result<Vec<u8>> {
+        let (mut start, mut bytes) = (damage.offsets.start, Vec::new());
+        let boundaries = self.epochs.starts().iter().map(|it| it.start.min(damage.offsets.end));
+        for end in boundaries.chain([damage.offsets.end]) {
+            if end > start {
+                let count = i32::try_from(end - start).map_err(io::Error::other)?;
+                let epoch = self.epochs.epoch_of(start).map_or(damage.epoch, |it| it.0);
+                bytes.extend(thin::gap(start, count, epoch));
+                start = end;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Advances the log start offset past [`Repair::missing_start`]. Blocks.
+    ///
+    /// # Errors
+    /// When the checkpoints cannot be read or written.
+    pub fn advance_start(&self) -> Result<(), RepairError> {
+        let stored = Checkpoints::read(self.disk, self.root)?;
+        let mut all: Vec<Checkpoint> =
+            stored.log_starts.keys().filter_map(|it| stored.get(it)).collect();
+        for one in all.iter_mut().filter(|one| one.partition == self.checkpoint.partition) {
+            one.log_start = one.log_start.max(self.missing_start.end);
+        }
+        Ok(Writer::default().write(self.disk, self.root, &all)?)
+    }
+}
+
+/// Position and base offset of the first batch in `bytes` that has a valid checksum and lies within `offsets`.
+fn next_valid_batch(
+    file: &dyn File,
+    bytes: Range<u64>,
+    offsets: Range<Offset>,
+) -> io::Result<Option<(u64, Offset)>> {
+    for start in bytes.clone().step_by(BUFFER_BYTES as usize) {
+        let mut buffer =
+            vec![0; (bytes.end - start).min(BUFFER_BYTES + HEADER_LEN as u64) as usize];
+        file.read_exact_at(&mut buffer, start)?;
+        for (position, head) in (start..).zip(buffer.windows(HEADER_LEN)) {
+            if Header::parse(head).is_ok_and(|header| offsets.contains(&header.base_offset))
+                && let Ok(seen) =
+                    Scan::new(file, position, bytes.end, offsets.clone(), Depth::Checksums)
+                        .step()?
+            {
+                return Ok(Some((position, seen.header.base_offset)));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn append_range(from: &dyn File, bytes: Range<u64>, to: &dyn File) -> io::Result<()> {
+    for start in bytes.clone().step_by(BUFFER_BYTES as usize) {
+        let mut buffer = vec![0; (bytes.end - start).min(BUFFER_BYTES) as usize];
+        from.read_exact_at(&mut buffer, start)?;
+        to.write_all_at(&[IoSlice::new(&buffer)], to.len()?)?;
+    }
+    Ok(())
+}
