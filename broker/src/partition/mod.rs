@@ -190,6 +190,8 @@ pub(crate) struct Partition {
     flush_set: bool,
     /// It is among those that the shard flushes next.
     pub(crate) is_listed: bool,
+    /// The shard counts it against the open-file limit.
+    pub(crate) holds_files: bool,
     /// Told whenever a flush or a removal has ended.
     jobs_done: Rc<Notify>,
     /// A follower waits until everything below is on disk.
@@ -241,6 +243,7 @@ impl Partition {
             removing: 0,
             flush_set: false,
             is_listed: false,
+            holds_files: false,
             jobs_done: Rc::default(),
             flush_awaited: 0,
             gone: false,

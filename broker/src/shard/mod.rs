@@ -11,12 +11,14 @@
 //! | `logs` | logs are opened, closed, removed, set aside |
 //! | `follow` | partitions take roles and settings, come and go, as the cluster's state says |
 //! | `strays` | folders that are of no replica here go, now or later |
+//! | `open_files` | log files stay within the open-file limit |
 //! | `room` | copies of what others lead leave some on the disk |
 
 mod clean;
 mod follow;
 mod life;
 mod logs;
+mod open_files;
 mod room;
 mod strays;
 
@@ -40,6 +42,7 @@ use world::tasks::Turns;
 pub(crate) use self::life::{Started, Waiting, load_shards, start_shards};
 
 use self::logs::Offline;
+use self::open_files::OpenFiles;
 use crate::controller::Link;
 use crate::coordinator::Coordinator;
 use crate::metrics::Counts;
@@ -124,6 +127,7 @@ pub(crate) struct Shard {
     /// Written and not known to be on disk; the flusher's work.
     unflushed: RefCell<Vec<PartitionRef>>,
     tail_bytes: Cell<usize>,
+    open_files: OpenFiles,
     /// What is left of the disk is kept for what has to be written.
     saves_room: Cell<bool>,
     /// The logs are being closed: nobody gets one any more.
@@ -154,6 +158,7 @@ impl Shard {
             round_due: Notify::new(),
             unflushed: RefCell::default(),
             tail_bytes: Cell::new(0),
+            open_files: OpenFiles::new(&shared),
             saves_room: Cell::new(false),
             closing: Cell::new(false),
             sessions: RefCell::new(FetchSessions::new(SessionConfig {
@@ -311,7 +316,9 @@ impl Shard {
             self.round_due.notified().await;
             let round = std::mem::take(&mut *self.round.borrow_mut());
             let mut turns = Turns::after_each(WRITES_AT_ONCE);
+            let mut may_wait = true;
             for partition in round {
+                may_wait = may_wait && self.wait_for_files().await;
                 self.write(&partition);
                 turns.step().await;
             }
@@ -346,6 +353,7 @@ impl Shard {
             FlushWanted::After(delay) => flush_after(&self.shared, partition, delay),
             FlushWanted::Later => {}
         }
+        self.track_files(partition);
         if wanted != FlushWanted::Now {
             self.list(partition);
         }
@@ -417,6 +425,7 @@ impl Shard {
                 }
                 partition.borrow_mut().rest(now, IDLE);
             }
+            self.open_files.prune();
         }
     }
 

@@ -48,6 +48,14 @@ pub(super) fn answer_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(memory_of(broker, disk) / 4).unwrap_or(usize::MAX)
 }
 
+/// What the caches of recent records may hold: `klamm.tail.cache.bytes`, scaled down on a small broker. A cached batch
+/// can keep a request of four times its size in memory.
+pub(super) fn tail_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
+    let memory = memory_of(broker, disk);
+    let limit = if memory < DEFAULT_MAX { memory / 8 } else { i64::MAX };
+    usize::try_from(broker.tail_cache_bytes.min(limit)).unwrap_or(0)
+}
+
 /// What members of groups may bring, which is little, but for those who mean harm.
 pub(super) fn member_budget(broker: &BrokerConfig, disk: &dyn Disk) -> usize {
     usize::try_from(memory_of(broker, disk) / 8).unwrap_or(usize::MAX)

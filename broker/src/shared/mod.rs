@@ -38,7 +38,9 @@ use self::connections::Connections;
 use self::damage::Damage;
 use self::disk_failure::DiskFailure;
 use self::followed::Followed;
-use self::memory::{Allowance, answer_budget, cleaner_budget, member_budget, request_budget};
+use self::memory::{
+    Allowance, answer_budget, cleaner_budget, member_budget, request_budget, tail_budget,
+};
 use self::readiness::Readiness;
 use self::storage_use::StorageUse;
 use self::throttles::Throttles;
@@ -206,7 +208,7 @@ impl Shared {
             fenced: Mutex::default(),
             stoppers: Mutex::default(),
             leaderships,
-            tail_budget: usize::try_from(broker.tail_cache_bytes).unwrap_or(0) / shard_count,
+            tail_budget: tail_budget(broker, &*world.disk) / shard_count,
             phase: AtomicUsize::new(Phase::Starting as usize),
             stopping: watch::channel(false).0,
             killed: watch::channel(false).0,
