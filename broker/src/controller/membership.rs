@@ -5,8 +5,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::Now;
@@ -36,6 +36,8 @@ pub(crate) struct Membership {
     lease_until_ms: AtomicU64,
     /// Until when what the controller has answered last is believed: monotonic milliseconds.
     heard_until_ms: AtomicU64,
+    /// The longest session timeout that a controller granted recently, and when that grant ends.
+    longest_session: Mutex<(Duration, Duration)>,
     wants_to_serve: AtomicBool,
     wants_to_leave: AtomicBool,
     standing: watch::Sender<Standing>,
@@ -58,11 +60,24 @@ impl Membership {
             epoch: AtomicI64::new(-1),
             lease_until_ms: AtomicU64::new(0),
             heard_until_ms: AtomicU64::new(0),
+            longest_session: Mutex::default(),
             wants_to_serve: AtomicBool::new(false),
             wants_to_leave: AtomicBool::new(false),
             standing: watch::channel(Standing::default()).0,
             stirred: Notify::new(),
         }
+    }
+
+    fn session_granted(&self, timeout: Duration, now: Duration) {
+        let mut longest = self.longest_session.lock().expect("no panic while it is held");
+        if timeout >= longest.0 || now >= longest.1 {
+            *longest = (timeout, now + timeout);
+        }
+    }
+
+    /// For how long a broker may still lead on a lease from the previous controller.
+    pub(super) fn longest_session(&self) -> Duration {
+        self.longest_session.lock().expect("no panic while it is held").0
     }
 
     /// The epoch of the registration; -1 before.
@@ -236,6 +251,7 @@ pub(crate) async fn stay(
                 // The controller's may be shorter, while brokers are restarted with another one.
                 let session = session_told(&answer).unwrap_or(own);
                 // From when it was asked: the controller's own count began later.
+                shared.membership.session_granted(session, asked_at);
                 shared.membership.answered(&answer, asked_at + session);
                 if answer.is_fenced {
                     clock.sleep(PAUSE).await;

@@ -77,7 +77,9 @@ pub(crate) async fn watch_sessions(shared: Arc<Shared>) {
 
 /// Forgets what was heard before this node became the active controller.
 fn begin(shared: &Shared) {
-    let config = session_config(shared);
+    let mut config = session_config(shared);
+    // The previous controller may have had a longer session timeout, and its leases still run.
+    config.timeout = config.timeout.max(shared.membership.longest_session());
     // Held before the state is read: whoever is let in meanwhile is heard of behind it.
     let mut sessions = shared.heard.sessions();
     let state = shared.state();

@@ -74,6 +74,10 @@ async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
     let (id, epoch, known) = (facts.id, facts.epoch, facts.tier);
     let written = facts.epochs.epoch_of(partition.borrow().log.state().end() - 1);
     if !tiers.is_on() {
+        // New records would take the offsets of what the lost majority had uploaded.
+        if facts.config.tiering.is_some() {
+            return Err(Undone::NoBucket);
+        }
         partition.borrow_mut().found_no_tier(epoch);
         return Ok(());
     }

@@ -137,6 +137,7 @@ impl Draft<'_> {
         self.made.push(name);
         let copy = self.tiers.upload(key(self.facts.id, &name), copy).await?;
         let left = copy.map_err(CompactError::Read)?.stored(epoch, id);
+        self.tiers.confirm_upload(self.facts.id, &left).await?;
         self.manifest.replace(left, self.tiers.clock.wall_ms());
         (pass.next, pass.is_ahead) = (left.end, true);
         self.has_changed = true;

@@ -45,6 +45,11 @@ pub(super) enum Undone {
     Uncommitted(#[from] Uncommitted),
     #[error(transparent)]
     LevelTooLow(#[from] LevelTooLow),
+    #[error(
+        "the quorum was recovered and klamm.tier.bucket is not set; hint: set it, or set \
+         remote.storage.enable=false on the topic to give up the records that only the bucket has"
+    )]
+    NoBucket,
     /// What is missing must not be left out of the bucket for ever.
     #[error(
         "offsets {} to {} are neither on this disk nor in the bucket; hint: if another replica \
@@ -245,7 +250,9 @@ impl<'a> Draft<'a> {
             }
             Err(error) => return Err(error.into()),
         };
-        self.manifest.push(job.stored(epoch, id), &self.facts.epochs);
+        let stored = job.stored(epoch, id);
+        self.tiers.confirm_upload(self.facts.id, &stored).await?;
+        self.manifest.push(stored, &self.facts.epochs);
         // What is compacted is replaced now and then, and becomes less.
         while !self.facts.config.compact
             && let Some((name, object)) = self.manifest.gather(epoch, self.tiers.new_id())

@@ -49,6 +49,7 @@ mod draft;
 mod load;
 mod owner;
 mod read;
+mod repair;
 mod requests;
 mod rescue;
 mod restore;
@@ -111,6 +112,9 @@ pub(crate) struct Tiers {
     room: Semaphore,
     /// Whose turn it is to compact what is there.
     passes: Arc<Semaphore>,
+    repairs: repair::Repairs,
+    /// Whether each uploaded segment is read back.
+    verifies_uploads: bool,
     /// Whose turn it is to load something from there.
     loads: Semaphore,
     /// Why nothing is written there or removed: somebody else does that, or this cluster has yet to begin with what
@@ -164,6 +168,8 @@ impl Tiers {
             grace: Duration::from_millis(settings.tier_grace_ms.unsigned_abs()),
             room: Semaphore::new(upload::ROOM_MIB),
             passes: Arc::new(Semaphore::new(1)),
+            repairs: repair::Repairs::default(),
+            verifies_uploads: settings.tier_verify_interval_ms > 0,
             loads: Semaphore::new(LOADS_AT_ONCE),
             fence: Mutex::default(),
             missed: Mutex::default(),

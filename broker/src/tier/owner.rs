@@ -117,6 +117,19 @@ pub(crate) async fn begin_life(shared: Arc<Shared>) {
     }
 }
 
+/// Whether the user allows an unconditional takeover from `owner`, on a store that rejects the current ETag.
+fn confirm_takeover(shared: &Shared, owner: Life) -> Result<(), String> {
+    let id = owner.id.to_string();
+    if shared.state().settings.broker.tier_takeover.as_ref() == Some(&id) {
+        return Ok(());
+    }
+    Err(format!(
+        "the store rejects If-Match even with the current ETag, so the bucket cannot be taken over \
+         safely; hint: make sure that no broker of the previous cluster will run again, then set \
+         klamm.tier.takeover={id}"
+    ))
+}
+
 fn new_id(shared: &Shared) -> Uuid {
     let mut id = Uuid::ZERO;
     shared.world.dice.fill("cluster-life", &mut id.0);
@@ -195,6 +208,8 @@ impl Tiers {
     ) -> Result<Result<Owner, String>, BucketError> {
         let (cluster_id, since_ms) = (shared.cluster_id.to_string(), self.clock.wall_ms());
         let me = Owner { cluster_id, life, since_ms };
+        // The conditions that the store rejected.
+        let mut rejected = Vec::new();
         for _ in 0..ATTEMPTS {
             let condition = match self.requests.get(KEY.to_owned()).await {
                 Err(BucketError::NotFound(_)) => Condition::Absent,
@@ -204,14 +219,23 @@ impl Tiers {
                     match (me.standing_of(found.as_ref()), found) {
                         (Standing::Others(why), _) => return Ok(Err(why)),
                         (Standing::Ours, Some(found)) => return Ok(Ok(found)),
+                        (Standing::Earlier, Some(found))
+                            if rejected.ends_with(&vec![Condition::Tag(object.tag.clone()); 2]) =>
+                        {
+                            match confirm_takeover(shared, found.life) {
+                                Ok(()) => Condition::None,
+                                Err(why) => return Ok(Err(why)),
+                            }
+                        }
                         (Standing::Ours | Standing::Earlier, _) => Condition::Tag(object.tag),
                     }
                 }
             };
-            match self.requests.put(KEY.to_owned(), me.encode(), condition).await {
-                Ok(()) => return Ok(Ok(me)),
+            match self.requests.put(KEY.to_owned(), me.encode(), condition.clone()).await {
+                // Read it back: on a store that ignores conditions, the last writer wins.
+                Ok(()) => {}
                 // Somebody else was faster, maybe another broker of this cluster; or this one, and the answer was lost.
-                Err(BucketError::Conflict(_)) => {}
+                Err(BucketError::Conflict(_)) => rejected.push(condition),
                 Err(error) => return Err(error),
             }
         }

@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;
 
-use engine::Offset;
 use engine::log::Epochs;
-use engine::tier::{Manifest, ObjectKind, ObjectName, partition_prefix};
+use engine::tier::{Manifest, ObjectKind, ObjectName, Stored, partition_prefix};
+use engine::{LeaderEpoch, Offset};
 use world::bucket::BucketError;
 
 use super::load::unreadable;
@@ -60,7 +60,7 @@ impl Tiers {
     }
 
     /// Makes the manifest anew that told where the offsets are that are `lost`: from the newest one that is whole, and
-    /// the segments that came after it. If some of those are gone as well, the log goes on without them. Gives nothing
+    /// the segments that came after it. If some of those are gone as well, reads of their offsets fail. Gives nothing
     /// if there is no other manifest.
     pub(super) async fn rebuild(
         self: &Arc<Self>,
@@ -84,7 +84,7 @@ impl Tiers {
                     self.figures.damaged.one();
                     tracing::error!(
                         topic_id = %id.topic, partition = id.index, from = gap.start, to = gap.end,
-                        "records are permanently missing from the bucket; consumers will skip them"
+                        "records are missing from the bucket; reading them fails until they are deleted"
                     );
                 }
                 return Ok(Some(manifest));
@@ -112,14 +112,30 @@ impl Tiers {
             let Some(stored) = self.inspect(id, &name, epochs).await? else { continue };
             if at < stored.base {
                 missing.push(at..stored.base);
+                manifest.push(self.placeholder(at..stored.base, epochs), epochs);
             }
             at = stored.end;
             manifest.push(stored, epochs);
         }
         if at < to {
             missing.push(at..to);
+            manifest.push(self.placeholder(at..to, epochs), epochs);
         }
         Ok(missing)
+    }
+
+    /// An entry for offsets whose object is gone. Reads of them fail, as for any missing object, and do not skip them.
+    fn placeholder(&self, offsets: Range<Offset>, epochs: &Epochs) -> Stored {
+        Stored {
+            base: offsets.start,
+            end: offsets.end,
+            epoch: epochs.latest().map_or(LeaderEpoch(0), |latest| latest.epoch),
+            id: self.new_id(),
+            newest_ms: self.clock.wall_ms(),
+            log_bytes: 1,
+            notes_bytes: 1,
+            crc: 0,
+        }
     }
 
     /// All manifests of a partition, the newest first.

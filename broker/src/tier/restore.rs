@@ -16,12 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::metadata::{Image, Remains, RestoredTopic};
-use engine::tier::{Entry, Manifest, Tier};
+use engine::tier::{Entry, Manifest, Tier, partition_prefix};
 use engine::{BrokerId, Offset, TopicId};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use world::Bucket;
 use world::bucket::BucketError;
 
+use super::key;
 use super::read::Unread;
 use super::{Tiers, owner};
 use crate::data_dir;
@@ -201,11 +202,36 @@ impl Tiers {
         });
         let looks = partitions.map(|(id, known)| async move {
             let newest = self.newest(id, known).await?;
+            if let (None, Some(known)) = (newest, known) {
+                self.confirm_loss(image, id, &known).await?;
+            }
             Ok::<_, Unread>(newest.map(|tier| ((id.topic, id.index), tier)))
         });
         let found = stream::iter(looks).buffer_unordered(AT_ONCE);
         let found: Vec<Option<((TopicId, i32), Tier)>> = found.try_collect().await?;
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Stops a restore at a partition that was uploaded and has no usable manifest, until the user confirms the loss.
+    async fn confirm_loss(
+        &self,
+        image: &Image,
+        id: PartitionId,
+        known: &Tier,
+    ) -> Result<(), BucketError> {
+        let marker = format!("{}lost", partition_prefix(id.topic, id.index));
+        let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
+        match self.requests.get(marker.clone()).await {
+            Err(BucketError::NotFound(_)) => Err(BucketError::Refused(format!(
+                "{topic}-{} was uploaded up to offset {} but has no usable manifest; hint: restore \
+                 the object {}, or create an object named {marker} to restore the partition empty \
+                 and delete its remaining objects",
+                id.index,
+                known.end,
+                key(id, &known.name())
+            ))),
+            found => found.map(drop),
+        }
     }
 
     /// The pointer to the newest manifest of a partition that is whole; `known` is the one that the state had.
@@ -214,7 +240,19 @@ impl Tiers {
         id: PartitionId,
         known: Option<Tier>,
     ) -> Result<Option<Tier>, Unread> {
-        for name in self.manifests(id).await? {
+        let listed = self.manifests(id).await?;
+        // A listing that omits a manifest that exists may omit newer ones too.
+        if let Some(name) = known.map(|known| known.name()).filter(|name| !listed.contains(name))
+            && self.found(id, &name).await?.is_some()
+        {
+            let why = format!(
+                "the store's listing omits {}, which exists; hint: on a versioned bucket, remove \
+                 expired delete markers",
+                key(id, &name)
+            );
+            return Err(BucketError::Refused(why).into());
+        }
+        for name in listed {
             if let Some(known) = known.filter(|known| known.name() == name) {
                 return Ok(Some(known));
             }

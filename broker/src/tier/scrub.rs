@@ -77,6 +77,7 @@ async fn look_through(
                 && is_needed(shard, partition, stored).await?
             {
                 tiers.figures.damaged.one();
+                tiers.repairs.request(id, *stored);
                 tracing::error!(
                     partition = %partition.borrow().name(), from = stored.base, to = stored.end, damage,
                     "a segment in the bucket is damaged; hint: restore it from an object version \

@@ -122,6 +122,10 @@ impl Tending {
         let (shard, now) = (&self.shard, self.shard.now());
         let (start_moved, is_unnoted) = {
             let mut partition = partition.borrow_mut();
+            let is_needed = self.compacts(&partition)
+                && is_copied(&partition)
+                && partition.settings.place.replicas.len() > 1;
+            partition.log.compact_before_copy(is_needed, now);
             let age_ms = partition.settings.copy_lag_max_ms;
             // Followers as well: what is not sealed cannot leave their disks.
             let is_sealed = is_copied(&partition) && partition.log.seal(age_ms, now);
@@ -158,6 +162,7 @@ impl Tending {
         }
         let is_due = diary.is_due(now.tick, compacts)
             || partition.log.hole().is_some()
+            || tiers.repairs.next(partition.id).is_some()
             || partition.log.is_copy_due(now);
         let rights = [Right::Get, Right::Put, Right::Upload];
         let rests = diary.rests(now.tick) || tiers.requests.rests(&rights);
@@ -244,7 +249,11 @@ impl Tending {
             tiers.missed(&Unread::Bucket(error));
         }
         let mut uncompacted = None;
-        if let Some(job) = copy {
+        if let Some(damaged) = tiers.repairs.next(id) {
+            self.with_diary(id, |diary| diary.pass = None);
+            draft.repair(partition, damaged).await?;
+            tiers.claim(shared).await?;
+        } else if let Some(job) = copy {
             draft.copy(job).await?;
             self.with_diary(id, |diary| diary.compacts_at = diary.compacts_at.min(now));
             // That took a while.

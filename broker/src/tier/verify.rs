@@ -48,8 +48,27 @@ impl Tiers {
         };
         let Some(stored) = self.settle(find).await? else { return Ok(None) };
         let damage = self.damage_of(id, &stored).await?;
+        if damage.is_some() {
+            self.repairs.request(id, stored);
+        }
         let bytes = stored.log_bytes + u64::from(stored.notes_bytes);
         Ok(Some(Verified { end: stored.end, bytes, damage }))
+    }
+
+    /// Reads a new object back, before the copy from which it was made may be deleted.
+    pub(super) async fn confirm_upload(
+        &self,
+        id: PartitionId,
+        stored: &Stored,
+    ) -> Result<(), BucketError> {
+        if self.verifies_uploads
+            && let Some(damage) = self.damage_of(id, stored).await?
+        {
+            return Err(BucketError::Unavailable(format!(
+                "the store did not keep an upload: {damage}"
+            )));
+        }
+        Ok(())
     }
 
     /// Reads a segment's object, and says what is wrong with it.

@@ -36,10 +36,17 @@ async fn try_all(bucket: &dyn Bucket, key: &str) -> Result<Abilities, BucketErro
         ));
     }
     bucket.list(key, None, 1).await?;
-    let is_new = outcome(bucket, key, Condition::Absent).await?;
+
     let is_same = outcome(bucket, key, Condition::Tag(tag.clone())).await?;
     let is_old = outcome(bucket, key, Condition::Tag(tag)).await?;
-    let conditions = [is_new, is_same, is_old] == [Some(false), Some(true), Some(false)];
+    let is_new = outcome(bucket, key, Condition::Absent).await?;
+    if is_same == Some(false) {
+        tracing::warn!(
+            "the store rejects If-Match even with the current ETag; tiering works, but a restore or \
+             a quorum recovery will need klamm.tier.takeover"
+        );
+    }
+    let conditions = [is_new, is_old] == [Some(false); 2];
     Ok(Abilities { conditions })
 }
 

@@ -88,7 +88,8 @@ pub trait Bucket: Send + Sync {
     fn get_range(&self, key: &str, range: Range<u64>) -> LocalFuture<Result<Bytes, BucketError>>;
     /// Removes an object. Succeeds if there is none.
     fn delete(&self, key: &str) -> LocalFuture<Result<(), BucketError>>;
-    /// The keys that begin with `prefix` and come after `after`, sorted, at most `limit`.
+    /// The keys that begin with `prefix` and come after `after`, sorted, at most `limit`. Fewer than `limit` means that there
+    /// are no more.
     fn list(
         &self,
         prefix: &str,

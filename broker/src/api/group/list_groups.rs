@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use engine::group::{Groups, Listed};
 use wire::list_groups::response::ListedGroup;
-use wire::{ListGroupsRequest, ListGroupsResponse, Str};
+use wire::{ErrorCode, ListGroupsRequest, ListGroupsResponse, Str};
 
 use super::super::context::Call;
 use super::super::errors::KafkaCode;

@@ -234,7 +234,7 @@ impl Requests {
 
     /// All keys that begin with `prefix`, in order.
     pub(super) fn list(&self, prefix: String) -> Pages<'_> {
-        Pages { requests: self, prefix, after: None }
+        Pages { requests: self, prefix, after: None, is_done: false }
     }
 
     /// Removes objects. It is no matter whether they are there.
@@ -357,14 +357,19 @@ pub(super) struct Pages<'a> {
     requests: &'a Requests,
     prefix: String,
     after: Option<String>,
+    is_done: bool,
 }
 
 impl Pages<'_> {
     /// The next ones; nothing behind the last.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<String>>, BucketError> {
-        let (prefix, after) = (self.prefix.clone(), self.after.take());
+        if self.is_done {
+            return Ok(None);
+        }
+        let (prefix, after) = (self.prefix.clone(), self.after.clone());
         let list = move |bucket: &dyn Bucket| bucket.list(&prefix, after.as_deref(), PAGE);
         let keys = self.requests.ask(Right::List, 0, list).await?;
+        self.is_done = keys.len() < PAGE;
         self.after = keys.last().cloned();
         Ok(self.after.is_some().then_some(keys))
     }

@@ -221,10 +221,27 @@ impl Bucket for S3 {
                 Condition::Absent => Some(put().if_none_match("*")),
                 Condition::Tag(tag) => Some(put().if_match(tag)),
             };
-            let sent = match conditional {
+            let mut sent = match conditional {
                 Some(put) => Some(put.customize().config_override(once()).send().await),
                 None => None,
             };
+            // Ceph and DigitalOcean Spaces match an ETag only without its quotes. If the object has changed, this fails too.
+            if let (Some(Err(error)), Condition::Tag(tag)) = (&sent, &condition)
+                && error.code() == Some("PreconditionFailed")
+                && tag.starts_with('"')
+            {
+                let put = put().if_match(tag.trim_matches('"'));
+                let again = put.customize().config_override(once()).send().await;
+                let status = again
+                    .as_ref()
+                    .err()
+                    .and_then(SdkError::raw_response)
+                    .map(|it| it.status().as_u16());
+                // A store that rejects this spelling has given its answer already.
+                if !matches!(status, Some(400 | 501)) {
+                    sent = Some(again);
+                }
+            }
             // A store that refuses conditions is as one that passes over them: the probe tells of both.
             let is_understood = |sent: &Result<_, SdkError<_>>| {
                 sent.as_ref().err().and_then(ProvideErrorMetadata::code) != Some("NotImplemented")
@@ -304,21 +321,35 @@ impl Bucket for S3 {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
         self.request(move |store, client| async move {
             let mut found: Vec<String> = Vec::new();
-            let mut after = after.map(|after| store.key(&after));
+            let mut token: Option<String> = None;
             while found.len() < limit {
-                let page = PAGE_KEYS.min(limit - found.len());
+                // One more, because some stores return the start-after key itself.
+                let page = PAGE_KEYS.min((limit - found.len()).saturating_add(1));
+                let marker = found.last().or(after.as_ref()).cloned();
                 let list = client.list_objects_v2().bucket(&store.name).prefix(store.key(&prefix));
-                let list = list.set_start_after(after).max_keys(i32::try_from(page).unwrap_or(1));
-                let listed = list.send().await;
+                let list = match &token {
+                    Some(token) => list.continuation_token(token),
+                    None => list.set_start_after(marker.as_ref().map(|key| store.key(key))),
+                };
+                let listed = list.max_keys(i32::try_from(page).unwrap_or(1)).send().await;
                 let listed = listed.map_err(|error| store.explain(&error, "s3:ListBucket", ""))?;
-                let keys = listed.contents().iter().filter_map(|object| object.key());
-                after = keys.clone().next_back().map(str::to_owned);
-                found
-                    .extend(keys.filter_map(|key| Some(key.strip_prefix(&store.root)?.to_owned())));
-                if after.is_none() || listed.is_truncated != Some(true) {
+                let before = found.len();
+                let keys =
+                    listed.contents().iter().filter_map(|it| it.key()?.strip_prefix(&store.root));
+                found.extend(keys.filter(|key| Some(*key) > marker.as_deref()).map(str::to_owned));
+                // Only this flag ends a listing: a page may be empty.
+                if listed.is_truncated != Some(true) {
                     break;
                 }
+                let next = listed.next_continuation_token.filter(|next| !next.is_empty());
+                if found.len() == before && (next.is_none() || next == token) {
+                    let why =
+                        format!("{store} returned an incomplete listing and no way to continue it");
+                    return Err(BucketError::Unavailable(why));
+                }
+                token = next;
             }
+            found.truncate(limit);
             Ok(found)
         })
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use engine::Now;
-use engine::log::compact;
 use engine::log::producers::Producer;
+use engine::log::{LogConfig, compact};
 
 use super::PartitionLog;
 use crate::job::{CompactJob, Kinds, Replaced, Rewrite};
@@ -32,7 +32,9 @@ impl PartitionLog {
         let cleaned = self.cleaned.unwrap_or(self.state.start());
         let facts = self.facts();
         let (_, sealed) = facts.split_last()?;
-        let plan = compact::plan(sealed, cleaned, bound, &self.config, now.wall_ms)?;
+        let dirty_ratio_min = self.compaction_owed().map_or(self.config.dirty_ratio_min, |_| 0.0);
+        let config = LogConfig { dirty_ratio_min, ..LogConfig::clone(&self.config) };
+        let plan = compact::plan(sealed, cleaned, bound, &config, now.wall_ms)?;
         let segments = self.segments.range(..plan.segments);
         if !segments.clone().all(Segment::is_settled) {
             self.unsynced.names = true;

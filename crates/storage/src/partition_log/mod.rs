@@ -84,6 +84,8 @@ pub struct PartitionLog {
     /// [`engine::tier::Tier::cleaned`].
     tier_cleaned: Offset,
     uncovered: tier::Uncovered,
+    /// See [`Self::compact_before_copy`].
+    compact_first: Option<Offset>,
 }
 
 /// What the next flush has to do besides syncing segments.
@@ -233,6 +235,7 @@ impl PartitionLog {
             cleaned: parts.cleaned,
             tiered: 0,
             tier_cleaned: 0,
+            compact_first: None,
             uncovered: tier::Uncovered::default(),
             compaction: None,
             is_due: false,
@@ -264,6 +267,9 @@ impl PartitionLog {
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         if config.compact {
             self.expect_gaps();
+        }
+        if config.tiering.is_none() {
+            self.compact_first = None;
         }
         self.config = config;
     }

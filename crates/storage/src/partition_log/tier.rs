@@ -151,18 +151,66 @@ impl PartitionLog {
     /// it, or begin anew, the job fails, or the quorum refuses what comes of it.
     pub fn copy_job(&self, now: Now) -> Option<CopyJob> {
         let next = self.next_copy(now)?;
-        let segment = &self.segments[next.segment];
+        Some(self.copy_range(next.segment, next.from..self.segments[next.segment].end))
+    }
+
+    /// Plans another copy of offsets that are in the bucket; `None` unless this disk still has all of them.
+    pub fn recopy_job(&self, offsets: Range<Offset>) -> Option<CopyJob> {
+        let is_here =
+            self.segments.front()?.base <= offsets.start && offsets.end <= self.state.end();
+        let first = self.segments.partition_point(|segment| segment.end <= offsets.start);
+        is_here.then(|| self.copy_range(first, offsets))
+    }
+
+    fn copy_range(&self, first: usize, offsets: Range<Offset>) -> CopyJob {
+        let segment = &self.segments[first];
         let path = name::file(&self.dir, segment.base, name::LOG);
         let known = Known {
-            aborted: self.aborted_indexes(next.segment),
-            snapshot: name::file(&self.dir, segment.end, name::SNAPSHOT),
+            aborted: self.aborted_indexes(first),
+            snapshot: name::file(&self.dir, offsets.end, name::SNAPSHOT),
         };
-        let job = CopyJob::new(self.disk.clone(), path, segment, next.from, self.epochs.clone());
-        Some(job.of_log(known, self.swaps.look()))
+        let following = self.segments.range(first + 1..).take_while(|it| it.base < offsets.end);
+        CopyJob::new(self.disk.clone(), path, segment, offsets.start, self.epochs.clone())
+            .up_to(offsets.end, following.map(Segment::old).collect())
+            .of_log(known, self.swaps.look())
+    }
+
+    /// Holds back copies until the old part of the log is compacted. Call it regularly, before planning copies.
+    ///
+    /// Before tiering was enabled, another replica may have dropped a value together with its tombstone. If this replica
+    /// uploaded the value and that one uploaded the rest, the deleted key would return.
+    pub fn compact_before_copy(&mut self, is_needed: bool, now: Now) {
+        if !is_needed {
+            self.compact_first = None;
+            return;
+        }
+        if self.compact_first.is_none() {
+            let age_ms = self
+                .config
+                .tombstone_retention_ms
+                .saturating_add(self.config.compaction_lag_min_ms);
+            let is_old = |it: &&Segment| {
+                it.size > 0
+                    && now.wall_ms.saturating_sub(it.facts().oldest_ms.min(it.created_ms)) >= age_ms
+            };
+            self.compact_first = Some(self.segments.iter().rfind(is_old).map_or(0, |it| it.end));
+        }
+        let active = self.segments.back().map(|active| active.base);
+        if self.compaction_owed() > active {
+            self.seal(0, now);
+        }
+    }
+
+    /// The offset up to which the log must be compacted before the next copy.
+    pub(super) fn compaction_owed(&self) -> Option<Offset> {
+        let target = self.compact_first?.min(self.state.end());
+        // Within one segment, a value and its tombstone are uploaded together.
+        let next = self.segments.iter().find(|segment| segment.end > self.tiered)?;
+        (next.end < target && self.cleaned? < target).then_some(target)
     }
 
     fn next_copy(&self, now: Now) -> Option<NextCopy> {
-        if self.failure.is_some() {
+        if self.failure.is_some() || self.compaction_owed().is_some() {
             return None;
         }
         let flushed = self.recovery_point.min(self.noted_offset());

@@ -4,6 +4,7 @@
 //! The log lives on meanwhile, and may put other files in the place of those that are read. So all are opened before the
 //! first part is given.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,14 +12,16 @@ use bytes::Bytes;
 use engine::log::{Epochs, snapshot};
 use engine::tier::{ObjectId, Stored};
 use engine::{LeaderEpoch, Offset};
-use wire::record::Header;
 use wire::record::batch::Crc32c;
+use wire::record::{Header, thin};
 use world::{Disk, File, OpenMode};
 
 use super::notes::Notes;
 use crate::error::ReadError;
+use crate::job::Old;
 use crate::segment::Segment;
 use crate::segment::index::{AbortedEntry, EntriesView};
+use crate::segment::name;
 use crate::segment::scan::{Depth, Ending, Scan};
 use crate::swaps::{Look, Swaps};
 
@@ -39,6 +42,10 @@ pub struct CopyJob {
     next: (u64, Offset),
     /// Where the segment ends.
     end: Offset,
+    /// Where the copy ends.
+    until: Offset,
+    /// The further segments that it reads.
+    following: VecDeque<Old>,
     epochs: Epochs,
     /// What else is to be read, until it was.
     known: Option<Known>,
@@ -80,6 +87,8 @@ impl CopyJob {
             size: segment.size,
             next: (0, segment.base),
             end: segment.end,
+            until: segment.end,
+            following: VecDeque::new(),
             epochs,
             known: None,
             look: Swaps::default().look(),
@@ -89,6 +98,11 @@ impl CopyJob {
             crc: Crc32c::default(),
             notes_bytes: None,
         }
+    }
+
+    /// Copies up to `until`, continuing in the `following` segments.
+    pub(crate) fn up_to(self, until: Offset, following: VecDeque<Old>) -> Self {
+        Self { until, following, ..self }
     }
 
     /// It is one of a log, which goes on with its files.
@@ -123,7 +137,7 @@ impl CopyJob {
     /// When `len` is 0.
     pub fn part(&mut self, len: usize) -> Result<Option<Bytes>, ReadError> {
         assert!(len > 0, "a part has bytes");
-        if self.ready.len() < len && self.notes_bytes.is_none() {
+        while self.ready.len() < len && self.notes_bytes.is_none() {
             let read = self.read(len);
             if read.is_err() {
                 // A log that was cut is not damaged.
@@ -170,8 +184,10 @@ impl CopyJob {
         if let Some(Known { aborted, snapshot }) = self.known.take() {
             self.notes.aborted = self.aborted(&aborted)?;
             self.notes.producers = self.producers(&snapshot);
-            self.look.check(&self.path)?;
+        } else if self.file.is_some() {
+            return Ok(file);
         }
+        self.look.check(&self.path)?;
         self.file = Some(Arc::clone(&file));
         Ok(file)
     }
@@ -192,6 +208,7 @@ impl CopyJob {
             let at = scan.position();
             match scan.step().map_err(|error| ReadError::io(&self.path, error))? {
                 Ok(seen) if seen.header.next_offset() <= self.copy.base => {}
+                Ok(seen) if seen.header.base_offset >= self.until => return self.note(),
                 Ok(seen) => {
                     self.check(at, &seen.header)?;
                     let batch = scan.last();
@@ -201,8 +218,12 @@ impl CopyJob {
                     self.copy.take(&seen.header, INDEX_INTERVAL);
                 }
                 Err(Ending::End) if self.copy.end == self.end => {
-                    self.note()?;
-                    break;
+                    let Some(next) = self.following.pop_front() else { return self.note() };
+                    self.path.pop();
+                    self.path = name::file(&self.path, next.base, name::LOG);
+                    (self.file, self.size, self.next, self.end) =
+                        (None, next.size, (0, next.base), next.end);
+                    return Ok(());
                 }
                 Err(Ending::End) => {
                     let problem = format!("ends at offset {}, not {}", self.copy.end, self.end);
@@ -233,6 +254,17 @@ impl CopyJob {
 
     /// All batches are ready: the notes follow.
     fn note(&mut self) -> Result<(), ReadError> {
+        // Compaction may have removed the batch with which the object has to end.
+        if self.copy.end != self.until {
+            let count = i32::try_from(self.until - self.copy.end).ok().filter(|count| *count > 0);
+            let count = count.ok_or_else(|| {
+                self.corrupt(0, format!("no batch ends at offset {}", self.until))
+            })?;
+            let epoch = self.epochs.epoch_of(self.copy.end).map_or(-1, |epoch| epoch.0);
+            let gap = thin::gap(self.copy.end, count, epoch);
+            self.copy.take(&Header::parse(&gap).expect("it was just built"), INDEX_INTERVAL);
+            self.ready.extend(gap);
+        }
         self.copy.index_time();
         let (disk, nowhere) = (&*self.disk, Path::new(""));
         let failed = |error| ReadError::io(&self.path, error);
@@ -255,11 +287,11 @@ impl CopyJob {
             let entries =
                 view.all(&*self.disk, path).map_err(|error| ReadError::io(path, error))?;
             let overlaps = |entry: &&AbortedEntry| {
-                entry.first_offset < self.end && entry.last_offset >= self.copy.base
+                entry.first_offset < self.until && entry.last_offset >= self.copy.base
             };
             found.extend(entries.iter().filter(overlaps));
             // Later markers end later transactions.
-            if entries.last().is_some_and(|last| last.last_stable_offset >= self.end) {
+            if entries.last().is_some_and(|last| last.last_stable_offset >= self.until) {
                 break;
             }
         }

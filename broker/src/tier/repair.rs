@@ -1,0 +1,101 @@
+//! Uploads a segment again when verification finds its object damaged and the leader's disk still has the records.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use engine::Offset;
+use engine::tier::{Entry, ObjectName, Stored};
+use storage::ReadError;
+use world::bucket::BucketError;
+
+use super::draft::{Draft, Undone};
+use super::key;
+use crate::partition::{PartitionId, PartitionRef};
+
+/// Damaged segments that wait at once. Further ones are found again by the next verification.
+const PENDING_MAX: usize = 10_000;
+
+/// The damaged segments that wait for their partition's next upload round.
+#[derive(Default)]
+pub(super) struct Repairs(Mutex<BTreeMap<(PartitionId, Offset), Stored>>);
+
+impl Repairs {
+    pub(super) fn request(&self, id: PartitionId, damaged: Stored) {
+        let mut pending = self.pending();
+        if pending.len() < PENDING_MAX {
+            pending.insert((id, damaged.base), damaged);
+        }
+    }
+
+    /// The oldest one of a partition, which local retention deletes first.
+    pub(super) fn next(&self, id: PartitionId) -> Option<Stored> {
+        self.pending().range((id, 0)..(id, Offset::MAX)).next().map(|(_, stored)| *stored)
+    }
+
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Offset), Stored>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Draft<'_> {
+    /// Replaces a damaged segment. It stays pending until a later round finds it replaced, or it cannot be repaired.
+    pub(super) async fn repair(
+        &mut self,
+        partition: &PartitionRef,
+        damaged: Stored,
+    ) -> Result<(), Undone> {
+        if !self.upload_again(partition, damaged).await? {
+            self.tiers.repairs.pending().remove(&(self.facts.id, damaged.base));
+        }
+        Ok(())
+    }
+
+    async fn upload_again(
+        &mut self,
+        partition: &PartitionRef,
+        damaged: Stored,
+    ) -> Result<bool, Undone> {
+        let (tiers, id, Stored { base: from, end: to, .. }) = (self.tiers, self.facts.id, damaged);
+        let name = partition.borrow().name().clone();
+        // Local records that the bucket's compaction has removed must not return: their tombstones may be gone.
+        if partition
+            .borrow()
+            .log
+            .checkpoint()
+            .cleaned
+            .is_some_and(|it| it < self.manifest.cleaned())
+            && from < self.manifest.cleaned()
+        {
+            return Ok(false);
+        }
+        let Some(job) = partition.borrow().log.recopy_job(from..to) else { return Ok(false) };
+        while let Some(chunk) = self.manifest.last_chunk().filter(|chunk| chunk.end > from) {
+            let object = tiers.requests.get(key(id, &chunk.name())).await;
+            if matches!(object, Err(BucketError::NotFound(_))) {
+                return Ok(false);
+            }
+            self.manifest.open_last(&object?.bytes, tiers.clock.wall_ms())?;
+            self.has_changed = true;
+        }
+        if !matches!(self.manifest.find(from), Some(Entry::Segment(current)) if *current == damaged)
+        {
+            return Ok(false);
+        }
+        let object = ObjectName { epoch: self.facts.epoch, id: tiers.new_id(), ..damaged.name() };
+        self.made.push(object);
+        let stored = match tiers.upload(key(id, &object), job).await? {
+            Ok(job) => job.stored(object.epoch, object.id),
+            Err(error @ ReadError::Gone(_)) => return Err(error.into()),
+            Err(error) => {
+                tracing::error!(partition = %name, from, to, %error, "cannot upload a damaged segment again");
+                return Ok(false);
+            }
+        };
+        tiers.confirm_upload(id, &stored).await?;
+        self.manifest.replace(stored, tiers.clock.wall_ms());
+
+        self.has_changed = true;
+        tracing::warn!(partition = %name, from, to, "uploaded a damaged segment again from local disk");
+        Ok(true)
+    }
+}
