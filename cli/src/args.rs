@@ -58,6 +58,9 @@ pub(crate) enum Command {
     Top(commands::top::TopArgs),
     /// Diagnose a cluster and suggest fixes, or inspect a log on disk
     Doctor(commands::doctor::DoctorArgs),
+    /// Repair a stopped broker's data directory
+    #[command(subcommand)]
+    Repair(commands::repair::RepairCommand),
     /// Create a support bundle
     Report(commands::report::ReportArgs),
     /// Print a completion script for a shell

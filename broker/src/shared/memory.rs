@@ -29,9 +29,11 @@ use world::Disk;
 use super::Shared;
 use crate::metrics::Counter;
 
-/// Where Linux tells how much memory the process's group may use, with cgroups of version 2 and of version 1.
-const LIMITS: [&str; 2] =
-    ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+/// For cgroup v2 and v1: the controller's name in `/proc/self/cgroup`, its mount point, and the file with the limit.
+const CGROUPS: [(&str, &str, &str); 2] = [
+    ("", "/sys/fs/cgroup", "memory.max"),
+    ("memory", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+];
 /// What requests, caches and queues share at most, if nobody says how much.
 const DEFAULT_MAX: i64 = 512 << 20;
 
@@ -81,9 +83,18 @@ fn memory_of(broker: &BrokerConfig, disk: &dyn Disk) -> i64 {
 
 /// What requests, caches and queues share, if nobody says how much: half of what a container may use.
 fn default_share(disk: &dyn Disk) -> i64 {
-    let limits = LIMITS.iter().filter_map(|path| disk.read(Path::new(path)).ok());
-    let limits = limits.filter_map(|bytes| String::from_utf8(bytes).ok()?.trim().parse().ok());
-    share_of(limits.min())
+    let read = |path: &Path| String::from_utf8(disk.read(path).ok()?).ok();
+    let own = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    // A container sees its cgroup at the mount point. A service has one further down, and any parent may set the limit.
+    let files = CGROUPS.iter().flat_map(|(controller, mount, file)| {
+        let path = own
+            .lines()
+            .find_map(|line| line.split_once(':')?.1.strip_prefix(controller)?.strip_prefix(":/"));
+        Path::new(path.unwrap_or(""))
+            .ancestors()
+            .map(move |it| Path::new(mount).join(it).join(file))
+    });
+    share_of(files.filter_map(|file| read(&file)?.trim().parse().ok()).min())
 }
 
 fn share_of(limit: Option<i64>) -> i64 {

@@ -14,6 +14,7 @@ pub(crate) mod get;
 pub(crate) mod group;
 pub(crate) mod operator;
 pub(crate) mod produce;
+pub(crate) mod repair;
 pub(crate) mod report;
 pub(crate) mod tier;
 pub(crate) mod top;
@@ -42,6 +43,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Delete(args) => delete::run(&args),
         Command::Top(args) => top::run(&args),
         Command::Doctor(args) => doctor::run(&args),
+        Command::Repair(command) => repair::run(&command),
         Command::Report(args) => report::run(&args),
         Command::Completions(args) => completions::run(&args),
     }
