@@ -43,11 +43,11 @@ fn what_is_not_served_is_not_advertised() {
             ApiKey::AddPartitionsToTxn,
             ApiKey::EndTxn,
             ApiKey::SaslHandshake,
-            ApiKey::CreateAcls,
+            ApiKey::AlterUserScramCredentials,
             ApiKey::ConsumerGroupHeartbeat,
             ApiKey::ShareFetch,
             ApiKey::GetTelemetrySubscriptions,
-            ApiKey::DescribeClientQuotas,
+            ApiKey::AlterClientQuotas,
         ] {
             assert!(public_keys().any(|key| key == later));
             assert!(!told.contains(&later.number()), "{later}");

@@ -150,19 +150,15 @@ fn every_version_of_sync_and_heartbeat_refuses_strangers_and_old_generations() {
 }
 
 #[test]
-fn a_heartbeat_is_believed_while_the_coordinator_loads_and_all_else_is_told_so() {
+fn the_first_request_to_an_unused_coordinator_is_served() {
     with_broker(async |peer| {
         let find =
             FindCoordinatorRequest { coordinator_keys: vec![text("a")], ..Default::default() };
         peer.ask_newest(find).await;
-        // Of three partitions, "a" has loaded the second. What comes to another one first finds it
-        // about to load.
+        // Of three partitions, "a" has loaded the second. The others are opened by these requests.
         let alive = |group| HeartbeatRequest { group_id: text(group), ..Default::default() };
         let join = peer.ask_newest(join("b", &text(""), 9)).await;
-        assert_eq!(join.error_code, 14);
-        assert_eq!(peer.ask_newest(alive("c")).await.error_code, 0);
-        // It has no doubts once it has loaded.
-        while peer.ask_newest(alive("c")).await.error_code == 0 {}
+        assert_eq!(join.error_code, 79);
         assert_eq!(peer.ask_newest(alive("c")).await.error_code, 25);
     });
 }

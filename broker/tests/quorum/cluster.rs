@@ -230,6 +230,24 @@ impl Cluster {
         disk.remove_dir_all(Path::new(DATA)).expect("removes");
     }
 
+    /// Starts over with broker 1 as the only node.
+    pub(crate) fn keep_only_first(&self) {
+        for id in NODES {
+            self.kill(id);
+            self.wipe(id);
+        }
+        self.processes.borrow_mut().clear();
+        self.set("controller.quorum.voters", "1@{address}:9092");
+        self.start(1);
+    }
+
+    /// Moves all leadership to the preferred replicas.
+    pub(crate) async fn elect_preferred(&self) {
+        let request = wire::ElectLeadersRequest { topic_partitions: None, ..Default::default() };
+        let connection = self.connect(2).await.expect("it listens");
+        connection.ask(&request, 5 * TIMEOUT).await.expect("it answers");
+    }
+
     /// The id of a broker's data directory.
     pub(crate) fn directory(&self, id: i32) -> wire::Uuid {
         let disk = self.simulation.world(self.host(id)).disk;

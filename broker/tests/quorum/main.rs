@@ -5,6 +5,7 @@ mod administration;
 mod balance;
 mod cluster;
 mod controllers;
+mod corruption;
 mod deletions;
 mod faults;
 mod features;

@@ -198,7 +198,7 @@ mod tests {
 
     /// What is read after files were overwritten.
     fn read_after(changes: &[(&str, &str)]) -> Result<Option<Checkpoint>, OpenError> {
-        let (disk, dir) = (RealDisk::default(), tempfile::tempdir().unwrap());
+        let (disk, dir) = (RealDisk::new("boot_id".into()), tempfile::tempdir().unwrap());
         Writer::default().write(&disk, dir.path(), &[checkpoint()]).unwrap();
         for (name, text) in changes {
             disk.write_atomic(&dir.path().join(name), text.as_bytes()).unwrap();

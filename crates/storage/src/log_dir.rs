@@ -509,7 +509,7 @@ mod tests {
     }
 
     fn log_start(dir: &LogDir) -> String {
-        let path = dir.path().join(checkpoint::LOG_START);
+        let path = dir.path().join("log-start-offset-checkpoint");
         std::fs::read_to_string(path).expect("it was written").lines().skip(2).collect()
     }
 

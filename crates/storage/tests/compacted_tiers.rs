@@ -264,3 +264,22 @@ fn what_has_just_come_is_not_as_old_as_what_it_is_in_one_segment_with() {
     house.log.set_tiered(Some(&Tier { end: house.log.state().end() - 1, ..bucket.tier() }));
     assert_eq!(house.log.here_alone_since_ms(), Some(later));
 }
+
+/// Another replica may have dropped the tombstone before tiering was enabled.
+#[test]
+fn a_value_with_an_old_tombstone_is_never_uploaded() {
+    let mut house = House::new(LogConfig { dirty_ratio_min: 2.0, ..config() });
+    append(&mut house, "A", Codec::None);
+    fill(&mut house, "CD", 30);
+    append(&mut house, "a", Codec::None);
+    house.flush();
+    let later = after(config().tombstone_retention_ms + 60_000);
+    assert!(house.log.copy_job(later).is_some());
+    house.log.compact_before_copy(true, later);
+    assert!(house.log.copy_job(later).is_none());
+    compact(&mut house, later, usize::MAX);
+    assert!(house.log.copy_job(later).is_some());
+    let mut found = Vec::new();
+    keys_of(&house.read(0, 1 << 20).unwrap(), &mut found);
+    assert!(!found.contains(&(0, 'A')), "{found:?}");
+}

@@ -17,7 +17,7 @@ use harness::keys::{
 };
 use harness::{House, NOW_MS, now, records_of, small};
 use storage::{CompactError, FileRead, Read, ReadError, ReadRequest};
-use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker, Limits, batch, thin};
+use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker,  batch, thin};
 use world::disk::{DirEntry, LockGuard, Space};
 use world::simulated::{Simulation, SimulationOptions};
 use world::{Disk, File, OpenMode};
@@ -558,4 +558,25 @@ fn power_that_goes_at_any_moment_of_a_pass_loses_no_key_and_brings_none_back() {
             }
         }
     }
+}
+
+/// Older versions stored such batches.
+#[test]
+fn a_tombstone_stays_as_long_as_an_unreadable_batch_precedes_it() {
+    let mut house = House::new(LogConfig { tombstone_retention_ms: 0, ..compacted() });
+    let mut unreadable = records("A", Codec::None).finish();
+    // A header count of -1.
+    *unreadable.last_mut().unwrap() = 1;
+    batch::stamp(&mut unreadable, 0, 0);
+    batch::stamp_timestamp(&mut unreadable, wire::record::TimestampType::CreateTime, NOW_MS);
+    house.log.admit_replica(&unreadable, now()).unwrap();
+    house.log.write(now()).unwrap();
+    append(&mut house, "a", Codec::None);
+    for ms in [0, 10, 20] {
+        (0..30).for_each(|_| append(&mut house, "CD", Codec::None));
+        compact(&mut house, Now { wall_ms: NOW_MS + ms, ..now() }, usize::MAX);
+    }
+    let mut found = Vec::new();
+    keys_of(&house.read(1, 1 << 20).unwrap(), &mut found);
+    assert_eq!(found.first(), Some(&(1, 'a')));
 }

@@ -8,7 +8,6 @@ use wire::record::Batches;
 use wire::{ListOffsetsRequest, Request};
 
 use crate::exchange::{Peer, with_settings};
-use crate::groups::list;
 use crate::metrics::{free_port, scrape};
 use crate::offsets::commit;
 
@@ -51,6 +50,10 @@ fn a_damaged_batch_is_refused_to_every_reader_and_counted() {
         assert_eq!(peer.offset(("orders", 0), 1500, newest).await, (2, -1, -1, -1));
         let metrics = scrape(http).await;
         assert!(metrics.contains("\nklamm_corrupt_reads_total 6\n"), "{metrics}");
+        assert!(
+            metrics.contains(r#"klamm_log_damaged{topic="orders",partition="0"} 1"#),
+            "{metrics}"
+        );
     });
 }
 
@@ -95,6 +98,28 @@ fn groups_that_can_be_read_are_listed_without_those_that_cannot() {
     spoil(&data.join("__consumer_offsets-1/00000000000000000000.log"));
     with_settings(&settings, async |peer| {
         peer.find_group("b").await;
-        assert_eq!(list(peer, &[], &[], 5).await, ["b  Empty classic"]);
+        let listed = peer.ask_newest(wire::ListGroupsRequest::default()).await;
+        let groups: Vec<&str> = listed.groups.iter().map(|it| &*it.group_id).collect();
+        assert_eq!((listed.error_code, groups), (56, vec!["b"]));
+    });
+}
+
+#[test]
+fn names_that_differ_in_case_collide_on_a_disk_that_ignores_case() {
+    let dir = tempfile::tempdir().unwrap();
+    // This is what the broker sees of such a disk.
+    std::os::unix::fs::symlink(".lock", dir.path().join(".LOCK")).unwrap();
+    with_settings(&[("log.dirs", dir.path().to_str().unwrap())], async |peer| {
+        peer.create("orders", 1).await;
+        let topic = wire::create_topics::request::CreatableTopic {
+            name: "Orders".into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request = wire::CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+        let refused = peer.ask_newest(request).await.topics.remove(0);
+        assert_eq!(refused.error_code, 17);
+        assert!(refused.error_message.unwrap().contains("ignores case"));
     });
 }

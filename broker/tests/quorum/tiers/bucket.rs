@@ -212,6 +212,12 @@ pub(crate) struct Flaws {
     pub(crate) refuses_manifests: AtomicBool,
     /// It has room for small objects alone.
     pub(crate) is_full: AtomicBool,
+    /// Listings of a partition are empty, as on SeaweedFS behind many delete markers.
+    pub(crate) hides_partitions: AtomicBool,
+    /// `If-Match` always fails, as on Ceph with versioning.
+    pub(crate) rejects_tags: AtomicBool,
+    /// Segments are confirmed and stored under another key.
+    pub(crate) loses_uploads: AtomicBool,
 }
 
 /// A bucket in a store with these flaws.
@@ -227,7 +233,11 @@ impl Bucket for Flawed {
         bytes: Bytes,
         condition: Condition,
     ) -> LocalFuture<Result<String, BucketError>> {
-        if self.flaws.refuses_manifests.load(Ordering::Relaxed) && key.ends_with(".manifest") {
+        let is_rejected = self.flaws.rejects_tags.load(Ordering::Relaxed)
+            && matches!(condition, Condition::Tag(_));
+        if is_rejected
+            || self.flaws.refuses_manifests.load(Ordering::Relaxed) && key.ends_with(".manifest")
+        {
             let key = key.to_owned();
             return Box::pin(async { Err(BucketError::Conflict(key)) });
         }
@@ -236,7 +246,8 @@ impl Bucket for Flawed {
     }
 
     fn upload(&self, key: &str) -> Box<dyn Upload> {
-        let inner = self.inner.upload(key);
+        let is_lost = self.flaws.loses_uploads.load(Ordering::Relaxed);
+        let inner = self.inner.upload(if is_lost { "elsewhere" } else { key });
         match self.flaws.is_full.load(Ordering::Relaxed) {
             true => Box::new(TooLarge { inner }),
             false => inner,
@@ -266,7 +277,9 @@ impl Bucket for Flawed {
         after: Option<&str>,
         limit: usize,
     ) -> LocalFuture<Result<Vec<String>, BucketError>> {
-        self.inner.list(prefix, after, limit)
+        let is_hidden =
+            self.flaws.hides_partitions.load(Ordering::Relaxed) && prefix.matches('/').count() > 1;
+        self.inner.list(if is_hidden { "nothing" } else { prefix }, after, limit)
     }
 
     fn abort_uploads(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::admin::{ConfigResource, OffsetAt};
@@ -12,8 +13,8 @@ use world::bucket::Condition;
 use world::simulated::BucketFaults;
 
 use super::bucket::{
-    SETTINGS, SWEPT, TOPIC, bound, bucket, create, create_at, has_all, keys, objects,
-    only_active_left, produce, read, segments,
+    SETTINGS, SWEPT, TOPIC, alter, bound, bucket, create, create_at, has_all, keys, objects,
+    only_active_left, partition, produce, read, segments,
 };
 use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
 
@@ -117,10 +118,59 @@ fn a_busy_partition_goes_on_though_its_newest_manifests_are_lost() {
             cluster.simulation.sleep(Duration::from_secs(30)).await;
             produce(cluster, 200..400).await;
             only_active_left(cluster, &NODES).await;
-            let found = read(cluster, 0).await.into_iter().map(|record| record.offset);
-            let is_there = |offset: &i64| !loses_segment || !(last.base..end).contains(offset);
-            let expected: Vec<i64> = (0..400).filter(is_there).collect();
-            assert_eq!(found.collect::<Vec<_>>(), expected);
+            if loses_segment {
+let mut consumer = client::Consumer::new(cluster.clients(), client::ConsumerOptions::default());
+consumer.assign([(partition(), last.base)].into());
+while let Ok(records) = consumer.poll().await { assert!(records.is_empty(), "the lost records are not skipped"); }
+}
+has_all(cluster, if loses_segment { end as usize } else { 0 }, 400).await;
         });
     }
+}
+
+/// Small segments are merged in the bucket, so one object spans several local files.
+#[test]
+fn a_damaged_object_is_uploaded_again_while_the_disk_has_its_records() {
+    run_with(404, &SETTINGS, async |cluster| {
+        cluster.settle().await;
+        let kept = [
+            ("local.retention.bytes", "-2"),
+            ("local.retention.ms", "-2"),
+            ("klamm.remote.copy.max.lag.ms", "2000"),
+        ];
+        let admin = create(cluster, 3, &kept).await;
+        for offset in 0..40 {
+            produce(cluster, offset..offset + 1).await;
+            cluster.simulation.sleep(Duration::from_secs(5)).await;
+        }
+        cluster.simulation.sleep(2 * SWEPT).await;
+        let mut damaged = keys(cluster).await;
+        damaged.retain(|key| key.ends_with(".segment"));
+        for key in &damaged {
+            bucket(cluster).put(key, "garbage".into(), Condition::None).await.unwrap();
+        }
+        assert!(damaged.len() < 40, "some are merged");
+        for from in 0..40 {
+            admin.verify_segment(&partition(), from).await.unwrap();
+            cluster.simulation.sleep(Duration::from_secs(3)).await;
+        }
+        alter(&admin, &[("local.retention.bytes", "0")]).await;
+        only_active_left(cluster, &NODES).await;
+        has_all(cluster, 0, 40).await;
+    });
+}
+
+#[test]
+fn a_segment_stays_on_disk_until_the_store_really_has_it() {
+    run_with(405, &SETTINGS, async |cluster| {
+        let through = cluster.settle().await;
+        cluster.flaws.loses_uploads.store(true, Ordering::Relaxed);
+        create_at(cluster, through, 1).await;
+        produce(cluster, 0..200).await;
+        cluster.simulation.sleep(Duration::from_secs(30)).await;
+        assert_eq!(segments(cluster, 1)[0], 0);
+        cluster.flaws.loses_uploads.store(false, Ordering::Relaxed);
+        only_active_left(cluster, &[1]).await;
+        has_all(cluster, 0, 200).await;
+    });
 }

@@ -104,7 +104,7 @@ async fn elect_unclean_if_need_be(cluster: &Cluster, admin: &Admin) {
 }
 
 #[test]
-fn nobody_waits_for_a_bucket_that_the_cluster_has_no_more() {
+fn without_its_bucket_a_recovered_partition_waits_until_tiering_is_disabled() {
     run_with(374, &SETTINGS, async |cluster| {
         let through = cluster.settle().await;
         let admin = create_at(cluster, through, 1).await;
@@ -112,9 +112,10 @@ fn nobody_waits_for_a_bucket_that_the_cluster_has_no_more() {
         produce(cluster, 0..200).await;
         lose_touch(cluster).await;
         assert!(!objects(cluster, ObjectKind::Manifest).await.is_empty());
-        cluster.unset(BUCKET.0);
-        go_on_with_one(cluster).await;
-        has_all(cluster, 0, 200).await;
+        cluster.unset(BUCKET.0); go_on_with_one(cluster).await;
+let end = admin.list_offsets(OffsetAt::Latest, &[super::bucket::partition()].into(), client::Isolation::Uncommitted).await;
+assert!(end.is_err(), "it does not lead");
+alter(&admin, &[("remote.storage.enable", "false")]).await; has_all(cluster, 0, 200).await;
     });
 }
 
@@ -136,10 +137,12 @@ fn what_was_written_without_the_bucket_stays_when_that_is_back() {
         cluster.unset(BUCKET.0);
         go_on_with_one(cluster).await;
         elect_unclean_if_need_be(cluster, &Admin::new(cluster.clients())).await;
-        produce(cluster, 200..700).await;
+        alter(&admin, &[("remote.storage.enable", "false")]).await;
+produce(cluster, 200..700).await;
         cluster.kill(1);
         cluster.set(BUCKET.0, BUCKET.1);
         cluster.start(1);
+alter(&admin, &[("remote.storage.enable", "true")]).await;
         cluster.simulation.sleep(2 * SWEPT).await;
         has_all(cluster, 0, 700).await;
         assert!(segments(cluster, 1)[0] > 400, "copies go on");

@@ -224,3 +224,67 @@ fn where_conditions_are_passed_over_somebody_has_to_say_that_the_former_cluster_
         has_all(cluster, 0, 100).await;
     });
 }
+
+/// Uploads 100 records, loses all disks, and prepares a restore.
+async fn upload_and_lose_disks(cluster: &Cluster) {
+    cluster.settle().await;
+    create(cluster, 3, &[SOON]).await;
+    produce(cluster, 0..100).await;
+    cluster.simulation.sleep(NOTED).await;
+    lose_all_disks(cluster);
+    cluster.set("klamm.tier.restore", "true");
+}
+
+/// Starts the brokers; returns why they restore nothing.
+async fn refusal(cluster: &Cluster) -> String {
+    NODES.into_iter().for_each(|id| cluster.start(id));
+    cluster.simulation.sleep(RESTORED).await;
+    assert!(cluster.topics(1).await.is_empty());
+    let why = client::Admin::new(cluster.clients()).bucket_error().await;
+    why.expect("they answer").expect("there is a reason")
+}
+
+#[test]
+fn a_restore_waits_while_a_listing_hides_a_partition() {
+    run_with(401, &SETTINGS, async |cluster| {
+        upload_and_lose_disks(cluster).await;
+        cluster.flaws.hides_partitions.store(true, Ordering::Relaxed);
+        let why = refusal(cluster).await;
+        assert!(why.contains("listing omits"), "{why}");
+        cluster.flaws.hides_partitions.store(false, Ordering::Relaxed);
+        cluster.simulation.sleep(SWEPT).await;
+        has_all(cluster, 0, 100).await;
+    });
+}
+
+#[test]
+fn a_partition_without_manifests_is_restored_empty_only_on_confirmation() {
+    run_with(402, &SETTINGS, async |cluster| {
+        upload_and_lose_disks(cluster).await;
+        for key in keys(cluster).await.iter().filter(|key| key.ends_with(".manifest")) {
+            bucket(cluster).delete(key).await.unwrap();
+        }
+        let why = refusal(cluster).await;
+        assert!(why.contains("orders-0 was uploaded up to offset 100"), "{why}");
+        let marker = why.split(' ').find(|word| word.ends_with("/lost")).unwrap();
+        put(cluster, &[(marker.to_owned(), Bytes::new())]).await;
+        cluster.simulation.sleep(RESTORED).await;
+        assert_eq!(cluster.topics(1).await, [TOPIC]);
+    });
+}
+
+#[test]
+fn a_store_that_rejects_every_etag_is_taken_over_on_confirmation() {
+    run_with(403, &SETTINGS, async |cluster| {
+        cluster.flaws.rejects_tags.store(true, Ordering::Relaxed);
+        upload_and_lose_disks(cluster).await;
+        let why = refusal(cluster).await.leak();
+        cluster.set("klamm.tier.takeover", why.split_once("klamm.tier.takeover=").unwrap().1);
+        for id in NODES {
+            cluster.kill(id);
+            cluster.start(id);
+        }
+        cluster.simulation.sleep(RESTORED).await;
+        has_all(cluster, 0, 100).await;
+    });
+}

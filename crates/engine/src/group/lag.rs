@@ -161,8 +161,7 @@ mod tests {
         }
         let empty = Readable { start: 30, end: 30 };
         assert_eq!(at("t", 0, 20).unread(empty), None);
-        // The last offset may be that of the end of a transaction.
-        assert_eq!(at("t", 0, 29).lag(empty, None).missed, 0);
+        assert_eq!([0, 29, 30].map(|offset| at("t", 0, offset).lag(empty, None).missed), [30, 1, 0]);
     }
 
     #[test]

@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn the_checkpoint_reads_back_and_damage_is_named() {
         let known = epochs(&[(1, 0), (2, 10)]);
-        assert_eq!(known.encode(), "0\n2\n1 0\n2 10\n");
+        assert_eq!(known.encode(), format!("0\n{:054}\n1 0\n2 10\n", 2));
         assert_eq!(Epochs::decode(&known.encode()), Ok(known));
         assert_eq!(Epochs::decode("0\n0\n"), Ok(Epochs::default()));
         assert_eq!(Epochs::decode("0\n2\n1 0\n1 9\n"), Err(EpochsError { line: 4 }));

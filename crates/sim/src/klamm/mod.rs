@@ -172,12 +172,16 @@ impl System for Klamm {
         if !reads_disk(simulation.seed()) {
             return false;
         }
-        let is_log = |path: &Path| path.extension().is_some_and(|kind| kind == "log");
-        let is_partition = |path: &Path| !path.starts_with("/data/__cluster_metadata");
+        // A broker refuses to start with corrupt metadata. `broker/tests/quorum/corruption.rs` covers those files.
+        let is_repaired = |path: &Path| !path.starts_with("/data/__cluster_metadata");
         let disk = simulation.disk(host);
         let mut files = disk.files();
-        files.retain(|(path, len)| is_log(path) && is_partition(path) && *len > 0);
+        files.retain(|(path, len)| is_repaired(path) && *len > 0);
         let mut random = Random::new(draw, &["rot"]);
+        // Records get half of the faults, and all later ones on a host: a file and its copy do not both rot.
+        if random.chance(1, 2) || self.rotten.borrow().contains(&host) {
+            files.retain(|(path, _)| path.extension().is_some_and(|kind| kind == "log"));
+        }
         if files.is_empty() {
             return false;
         }

@@ -1,0 +1,187 @@
+//! A bit flip or a truncation in each file of a data directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::Admin;
+use client::admin::OffsetAt;
+use storage::repair::Repair;
+use world::OpenMode;
+
+use crate::cluster::{Cluster, NODES, run_with};
+use crate::tiers::bucket::{TOPIC, alter, bound, has_all, partition, produce, read, value};
+use crate::topics::{create_on, in_sync};
+
+const START: usize = 20;
+const END: usize = 100;
+
+#[derive(Clone, Copy, Debug)]
+enum Harm {
+    /// In a text file, this changes the last number to another valid one.
+    FlipNearEnd,
+    FlipAnywhere,
+    Halve,
+}
+
+async fn stop_all(cluster: &Cluster, nodes: &[i32]) {
+    nodes.iter().for_each(|id| cluster.stop(*id));
+    let stopped = |it: &Cluster| nodes.iter().all(|id| !it.simulation.is_running(it.host(*id)));
+    cluster.within(Duration::from_secs(60), "they stop", stopped).await;
+}
+
+/// Writes two segments in two leader epochs, deletes the first records, and stops. Returns broker 1's files.
+async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
+    if nodes.len() == 1 {
+        cluster.keep_only_first();
+    }
+    cluster.settle().await;
+    create_on(cluster, 1, TOPIC, nodes).await;
+    let admin = Admin::new(cluster.clients());
+    alter(&admin, &[("segment.bytes", "1048576"), ("min.insync.replicas", "2")]).await;
+    produce(cluster, 0..50).await;
+    stop_all(cluster, &[1]).await;
+    cluster.start(1);
+    cluster.settle().await;
+    in_sync(cluster, 1, TOPIC, nodes.len()).await;
+    produce(cluster, 50..END).await;
+    admin.delete_records(&[(partition(), START as i64)].into()).await.expect("they are deleted");
+    // Broker 1 stops last, so that it stays eligible to lead.
+    if nodes.len() > 1 {
+        stop_all(cluster, &[3]).await;
+        cluster.kill(2);
+    }
+    stop_all(cluster, &[1]).await;
+    let mut files = cluster.simulation.disk(cluster.host(1)).files();
+    files.retain(|(path, len)| *len > 1 && path.extension().is_none_or(|kind| kind != "tmp"));
+    files
+}
+
+/// Runs `check` after each kind of harm to each file.
+fn for_each_file(nodes: &[i32], check: impl AsyncFn(&Cluster, &Path)) {
+    let mut kinds = BTreeSet::new();
+    for (round, harm) in (1..).zip([Harm::FlipNearEnd, Harm::FlipAnywhere, Harm::Halve]) {
+        for index in 0.. {
+            let (harmed, _) = run_with(round, &[], async |cluster| {
+                let (path, len) = prepare(cluster, nodes).await.into_iter().nth(index)?;
+                println!("{harm:?} {}", path.display());
+                let (simulation, host) = (&cluster.simulation, cluster.host(1));
+                let anywhere = simulation.random(&index.to_string()).within(0..len);
+                match harm {
+                    Harm::FlipNearEnd => simulation.disk(host).rot(&path, len - 2, 0),
+                    Harm::FlipAnywhere => {
+                        simulation.disk(host).rot(&path, anywhere, index as u8 % 8)
+                    }
+                    Harm::Halve => simulation
+                        .world(host)
+                        .disk
+                        .open(&path, OpenMode::Write)
+                        .and_then(|file| file.set_len(len / 2)),
+                }
+                .expect("the file exists");
+                nodes.iter().for_each(|id| cluster.start(*id));
+                let is_decided = |it: &Cluster| it.serves(1) || it.start_failure(1).is_some();
+                cluster.within(Duration::from_secs(30), "it starts or refuses", is_decided).await;
+                if let Some(why) = cluster.start_failure(1) {
+                    assert!(path.starts_with("/data/__cluster_metadata"), "{why}");
+                    assert!(
+                        why.contains(&*path.to_string_lossy()) && why.contains("hint:"),
+                        "{why}"
+                    );
+                }
+                check(cluster, &path).await;
+                Some(path.file_name()?.to_str()?.trim_start_matches(char::is_numeric).to_owned())
+            });
+            let Some(kind) = harmed else { break };
+            kinds.insert(kind);
+        }
+    }
+    assert!(kinds.len() >= 19, "{kinds:?}");
+}
+
+async fn is_whole(cluster: &Cluster) {
+    let admin = Admin::new(cluster.clients());
+    assert_eq!(bound(&admin, OffsetAt::Earliest).await, START as i64);
+    has_all(cluster, START, END).await;
+}
+
+#[test]
+fn damage_to_any_file_of_one_of_three_replicas_loses_nothing() {
+    for_each_file(&NODES, async |cluster, _| {
+        if cluster.start_failure(1).is_some() {
+            cluster.wipe(1);
+            cluster.start(1);
+        }
+        cluster.settle().await;
+        in_sync(cluster, 2, TOPIC, 3).await;
+        cluster.elect_preferred().await;
+        is_whole(cluster).await;
+        in_sync(cluster, 2, TOPIC, 3).await;
+        stop_all(cluster, &[1]).await;
+        is_whole(cluster).await;
+    });
+}
+
+#[test]
+fn damage_to_any_file_of_the_only_replica_is_harmless_or_reported_and_repairable() {
+    for_each_file(&[1], async |cluster, path| {
+        let world = || cluster.simulation.world(cluster.host(1));
+        if cluster.start_failure(1).is_some() {
+            let recovery = broker::Recovery::open(&world(), Path::new("/data"));
+            recovery.and_then(broker::Recovery::carry_out).expect("the hint works");
+            cluster.start(1);
+            cluster.settle().await;
+            let files = cluster.simulation.disk(cluster.host(1)).files();
+            assert!(files.iter().any(|(path, _)| path.ends_with("00000000000000000000.log")));
+            return;
+        }
+        if path.extension().is_none_or(|kind| kind != "log") {
+            return is_whole(cluster).await;
+        }
+        stop_all(cluster, &[1]).await;
+        let world = world();
+        let repair =
+            Repair::plan(&*world.disk, Path::new("/data/orders-0")).expect("it is planned");
+        let [damage] = &repair.damage[..] else { panic!("{:?}", repair.damage) };
+        let lost = damage.offsets.clone();
+        assert!((1..=35).contains(&(lost.end - lost.start)), "{damage:?}");
+        repair.remove_damage().expect("it is repaired");
+        drop(repair);
+        cluster.start(1);
+        cluster.settle().await;
+        produce(cluster, END..END + 1).await;
+        let found: BTreeMap<_, _> =
+            read(cluster, START as i64).await.into_iter().map(|it| (it.offset, it.value)).collect();
+        let kept = (START..=END).filter(|offset| !lost.contains(&(*offset as i64)));
+        assert!(
+            found == kept.map(|offset| (offset as i64, Some(value(offset)))).collect(),
+            "{:?}",
+            found.keys()
+        );
+    });
+}
+
+#[test]
+fn a_missing_segment_or_directory_is_copied_again_and_deletes_nothing() {
+    for missing in ["orders-0/00000000000000000000.log", "orders-0", "__cluster_metadata"] {
+        run_with(4, &[], async |cluster| {
+            prepare(cluster, &NODES).await;
+            let (disk, path) =
+                (cluster.simulation.world(cluster.host(1)).disk, Path::new("/data").join(missing));
+            if missing.ends_with(".log") {
+                disk.remove_file(&path).unwrap()
+            } else {
+                disk.remove_dir_all(&path).unwrap()
+            }
+            NODES.iter().for_each(|id| cluster.start(*id));
+            cluster.simulation.sleep(Duration::from_secs(20)).await;
+            if missing == "__cluster_metadata" {
+                return assert!(
+                    cluster.start_failure(1).unwrap().contains("__cluster_metadata is missing")
+                );
+            }
+            cluster.elect_preferred().await;
+            is_whole(cluster).await;
+        });
+    }
+}
