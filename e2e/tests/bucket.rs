@@ -225,6 +225,19 @@ fn a_store_in_trouble_is_asked_again_and_never_misunderstood() {
         assert_eq!(bucket.list("", None, 10).await.unwrap(), before);
         assert_eq!(bucket.list("", None, 10).await.unwrap(), ["a", "b", "c", "d"]);
 
+        // Behaviour of particular stores.
+        next(1, "GET", Fault::EmptyPage);
+        assert_eq!(bucket.list("", None, 10).await.unwrap(), ["a", "b", "c", "d"]);
+        next(1, "GET", Fault::RepeatsMarker);
+        assert_eq!(bucket.list("", Some("d"), 10).await.unwrap(), [""; 0]);
+        next(4, "PUT", Fault::RejectsQuotedTag);
+        let current = Condition::Tag(bucket.get("d").await.unwrap().tag);
+        bucket.put("d", bytes("y"), current.clone()).await.unwrap();
+        assert!(matches!(
+            bucket.put("d", bytes("z"), current).await,
+            Err(BucketError::Conflict(_))
+        ));
+
         // Who does not wait any more does not hold up others.
         next(1, "GET", Fault::Slow(Duration::from_secs(5)));
         let begun = Instant::now();

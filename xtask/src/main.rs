@@ -59,7 +59,9 @@ enum Command {
     Failover(Passed),
     Frames(frames::Args),
     Image(image::Args),
-    /// Run librdkafka's own test of compacted topics, or others of its tests, against a broker.
+    /// Run the test suites of kafka-go and librdkafka against a broker. Needs root.
+    Conformance(Passed),
+    /// Run tests of librdkafka by number; by default 0077, for compacted topics. Needs root.
     Librdkafka(Passed),
     /// Tell what `/metrics` costs with 10,000 partitions and 1,000 groups; a quiet machine is needed.
     Metrics(Passed),
@@ -72,6 +74,8 @@ enum Command {
     Power(Passed),
     /// Do what README says in a fresh clone; every order must arrive.
     Readme(readme::Args),
+    /// Tier a topic to SeaweedFS and restore from it. Needs `weed` (conda-forge: seaweedfs).
+    Seaweedfs(Passed),
     /// Run many simulator seeds with an optimized build. The first build is slow.
     #[command(alias = "storm")]
     Simulate(Passed),
@@ -103,13 +107,20 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Failover(passed) => programs::harm(root, "failover", &passed),
         Command::Frames(args) => frames::run(root, &args),
         Command::Image(args) => image::run(root, &args),
-        Command::Librdkafka(passed) => programs::harm(root, "librdkafka", &passed),
+        Command::Conformance(passed) => programs::harm(root, "conformance", &passed),
+        Command::Librdkafka(mut passed) => {
+            if passed.arguments.is_empty() {
+                passed.arguments.push("0077".to_owned());
+            }
+            programs::harm(root, "conformance", &passed)
+        }
         Command::Metrics(passed) => programs::measure(root, "metrics", &passed),
         Command::Mutants(args) => mutants::run(root, &args),
         Command::Nemesis(passed) => programs::harm(root, "nemesis", &passed),
         Command::Partitions(passed) => programs::harm(root, "partitions", &passed),
         Command::Power(passed) => programs::harm(root, "power", &passed),
         Command::Readme(args) => readme::run(root, &args),
+        Command::Seaweedfs(passed) => programs::harm(root, "seaweedfs", &passed),
         Command::Simulate(passed) => storm::run(root, &passed),
         Command::Tiers(passed) => programs::measure(root, "tiers", &passed),
     }

@@ -6,7 +6,7 @@
 //! | `bench`, `compaction`, `tiers` | `bench/src/compare`, `bench/src/compaction`, `bench/src/tiers` |
 //! | `dashboards` | `e2e/src/monitoring` |
 //! | `failover`, `nemesis`, `power` | `e2e/src/failover`, `e2e/src/nemesis`, `e2e/src/power` |
-//! | `librdkafka` | `e2e/src/bin/librdkafka.rs` |
+//! | `conformance`, `librdkafka` | `e2e/src/bin/conformance` |
 //! | `metrics` | `bench/src/metrics.rs` |
 //! | `partitions` | `e2e/src/cluster/partitions.rs` |
 

@@ -124,9 +124,12 @@ fn a_log_that_is_cut_anywhere_holds_its_sound_beginning() {
         let mut found = 5;
         for len in (41..whole.len()).rev() {
             replace(&world.disk, &path, &whole[..len]);
-let refused = LogStore::open(world.clone(), &folder).err();
-assert!(matches!(refused, Some(StoreError::Truncated { .. })), "it was synced: {refused:?}");
-replace(&world.disk, &folder.join("quorum.synced"), &[]);
+            let refused = LogStore::open(world.clone(), &folder).err();
+            assert!(
+                matches!(refused, Some(StoreError::Truncated { .. })),
+                "it was synced: {refused:?}"
+            );
+            replace(&world.disk, &folder.join("quorum.synced"), &[]);
             let mut store = LogStore::open(world.clone(), &folder).expect("opens");
             let left = entries(&mut store).await;
             assert_eq!(left, all()[..left.len()], "cut to {len}");

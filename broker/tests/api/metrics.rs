@@ -94,8 +94,8 @@ fn every_row_of_the_table_is_told() {
                 let is_missing = match metric.name {
                     // Nobody is restarted.
                     "disruption_lease" => true,
-// No log is damaged.
-"log_offline" | "log_damaged" | "stray_logs" => true,
+                    // No log is damaged.
+                    "log_offline" | "log_damaged" | "stray_logs" => true,
                     "process_start_time_seconds" => false,
                     _ => chapter.title == "Bucket" || !is_linux,
                 };

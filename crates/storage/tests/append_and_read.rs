@@ -199,7 +199,8 @@ fn a_record_is_found_by_time_behind_many_that_are_too_early() {
 
 /// A producer has sent it so: that is no damage, which other replicas could repair.
 #[test]
-fn a_batch_that_cannot_be_unpacked_is_found_by_its_time() { let mut house = House::new(LogConfig { validate_packed: false, ..LogConfig::default() });
+fn a_batch_that_cannot_be_unpacked_is_found_by_its_time() {
+    let mut house = House::new(LogConfig { validate_packed: false, ..LogConfig::default() });
     house.append(&House::batch(&["a"], 100));
     let mut packed = House::batch(&["b", "c"], 200);
     packed.codec = Codec::Zstd;

@@ -17,7 +17,7 @@ use harness::keys::{
 };
 use harness::{House, NOW_MS, now, records_of, small};
 use storage::{CompactError, FileRead, Read, ReadError, ReadRequest};
-use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker,  batch, thin};
+use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker, batch, thin};
 use world::disk::{DirEntry, LockGuard, Space};
 use world::simulated::{Simulation, SimulationOptions};
 use world::{Disk, File, OpenMode};

@@ -62,7 +62,13 @@ fn what_is_too_large_in_the_logs_codec_is_refused() {
     let builder = packed(Codec::Gzip, &[&zeros]);
     assert!(builder.finish().len() < 1000);
     let error = house.admit(&builder).unwrap_err();
-    assert!(matches!(error, AppendError::Refused(AdmitError::Packed(wire::record::CompressError::TooLarge { bound: 1000, .. }))));
+    assert!(matches!(
+        error,
+        AppendError::Refused(AdmitError::Packed(wire::record::CompressError::TooLarge {
+            bound: 1000,
+            ..
+        }))
+    ));
     assert_eq!(house.log.queued_bytes(), 0);
 }
 

@@ -457,7 +457,7 @@ fn a_log_that_is_made_anew_does_not_begin_where_the_one_before_it_did() {
         cleaned: None,
     };
     house.dir.write_checkpoints(&[gone]).unwrap();
-house.disk.create_dir_all(&house.folder().with_extension("unknown-stray")).unwrap();
+    house.disk.create_dir_all(&house.folder().with_extension("unknown-stray")).unwrap();
     house.dir = LogDir::open(house.disk.clone(), &house.root).unwrap();
     assert!(house.dir.remembered(&partition()).is_some());
     // As a broker does before it opens a log.

@@ -19,6 +19,8 @@ const HEAD_MAX: usize = 64 << 10;
 const BODY_MAX: usize = 64 << 20;
 /// Answers that are remembered, to be given again when they are old.
 const LISTS_MAX: usize = 1000;
+/// The continuation token of an empty page.
+const TOKEN: &str = "after-an-empty-page";
 
 /// What goes wrong with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +37,12 @@ pub enum Fault {
     Lost,
     /// A list is what the same request gave the last time.
     Stale,
+    /// A list page has no keys, and a continuation token that leads to the real page.
+    EmptyPage,
+    /// A list includes its `start-after` key, as on SeaweedFS with versioning.
+    RepeatsMarker,
+    /// `If-Match` fails if the ETag is in quotes, as on Ceph.
+    RejectsQuotedTag,
 }
 
 /// Says what becomes of a request, by its first line.
@@ -53,6 +61,8 @@ struct Shared {
     choose: Mutex<Box<Choose>>,
     /// What lists were answered, by the first line of the request.
     lists: Mutex<BTreeMap<String, Vec<u8>>>,
+    /// The pages that follow empty ones.
+    postponed: Mutex<Vec<Vec<u8>>>,
     is_over: AtomicBool,
 }
 
@@ -78,7 +88,13 @@ impl Proxy {
         let socket = TcpStream::from(OwnedFd::from(listener.try_clone()?));
         let choose: Box<Choose> = Box::new(|_| None);
         let (choose, lists) = (Mutex::new(choose), Mutex::default());
-        let shared = Arc::new(Shared { target, choose, lists, is_over: AtomicBool::new(false) });
+        let shared = Arc::new(Shared {
+            target,
+            choose,
+            lists,
+            postponed: Mutex::default(),
+            is_over: AtomicBool::new(false),
+        });
         let passing = Arc::clone(&shared);
         thread::spawn(move || {
             for client in listener.incoming() {
@@ -138,6 +154,34 @@ impl Shared {
             Some(Fault::Status(503)) => refusal(503, "SlowDown"),
             Some(Fault::Status(status)) => refusal(status, "InternalError"),
             Some(Fault::Skewed) => refusal(403, "RequestTimeTooSkewed"),
+            Some(Fault::EmptyPage) => {
+                locked(&self.postponed).push(self.ask(&line, &request)?);
+                let token = format!("<NextContinuationToken>{TOKEN}</NextContinuationToken>");
+                xml(
+                    200,
+                    &format!(
+                        "<ListBucketResult><IsTruncated>true</IsTruncated>{token}</ListBucketResult>"
+                    ),
+                )
+            }
+            _ if line.contains(TOKEN) => {
+                locked(&self.postponed).pop().context("no page was postponed")?
+            }
+            Some(Fault::RepeatsMarker) => {
+                let answer = String::from_utf8(self.ask(&line, &request)?)?;
+                let (_, body) = answer.split_once("\r\n\r\n").context("an answer has a body")?;
+                xml(
+                    200,
+                    &body
+                        .replace("<StartAfter>", "<Contents><Key>")
+                        .replace("</StartAfter>", "</Key></Contents>"),
+                )
+            }
+            Some(Fault::RejectsQuotedTag)
+                if String::from_utf8_lossy(&request).contains("if-match: \"") =>
+            {
+                refusal(412, "PreconditionFailed")
+            }
             Some(Fault::Stale) => {
                 let remembered = locked(&self.lists).get(&line).cloned();
                 remembered.map_or_else(|| self.ask(&line, &request), Ok)?
@@ -203,7 +247,11 @@ fn read_request(client: &mut TcpStream) -> Result<(String, Vec<u8>)> {
 
 fn refusal(status: u16, code: &str) -> Vec<u8> {
     let body = format!("<Error><Code>{code}</Code><Message>on purpose</Message></Error>");
-    let head = format!("HTTP/1.1 {status} {code}\r\nContent-Type: application/xml\r\n");
+    xml(status, &body)
+}
+
+fn xml(status: u16, body: &str) -> Vec<u8> {
+    let head = format!("HTTP/1.1 {status} Injected\r\nContent-Type: application/xml\r\n");
     let len = body.len();
     format!("{head}Content-Length: {len}\r\nConnection: close\r\n\r\n{body}").into_bytes()
 }

@@ -78,7 +78,10 @@ fn a_record_that_unpacks_to_too_much_is_an_invalid_record() {
 
 /// A client splits such a batch; one that it took for damaged it would send again and again.
 #[test]
-fn a_batch_with_too_much_behind_it_is_too_large() { with_broker(async |peer| { peer.create("orders", 1).await; peer.set("orders", &[("compression.type", "uncompressed")]).await;
+fn a_batch_with_too_much_behind_it_is_too_large() {
+    with_broker(async |peer| {
+        peer.create("orders", 1).await;
+        peer.set("orders", &[("compression.type", "uncompressed")]).await;
         let refused = peer.append("orders", 0, &batch(Codec::Zstd, &"0".repeat(3 << 20))).await;
         assert_eq!(refused.error_code, 10, "{:?}", refused.error_message);
     });

@@ -119,11 +119,14 @@ fn a_busy_partition_goes_on_though_its_newest_manifests_are_lost() {
             produce(cluster, 200..400).await;
             only_active_left(cluster, &NODES).await;
             if loses_segment {
-let mut consumer = client::Consumer::new(cluster.clients(), client::ConsumerOptions::default());
-consumer.assign([(partition(), last.base)].into());
-while let Ok(records) = consumer.poll().await { assert!(records.is_empty(), "the lost records are not skipped"); }
-}
-has_all(cluster, if loses_segment { end as usize } else { 0 }, 400).await;
+                let mut consumer =
+                    client::Consumer::new(cluster.clients(), client::ConsumerOptions::default());
+                consumer.assign([(partition(), last.base)].into());
+                while let Ok(records) = consumer.poll().await {
+                    assert!(records.is_empty(), "the lost records are not skipped");
+                }
+            }
+            has_all(cluster, if loses_segment { end as usize } else { 0 }, 400).await;
         });
     }
 }

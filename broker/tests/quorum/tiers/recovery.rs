@@ -112,10 +112,18 @@ fn without_its_bucket_a_recovered_partition_waits_until_tiering_is_disabled() {
         produce(cluster, 0..200).await;
         lose_touch(cluster).await;
         assert!(!objects(cluster, ObjectKind::Manifest).await.is_empty());
-        cluster.unset(BUCKET.0); go_on_with_one(cluster).await;
-let end = admin.list_offsets(OffsetAt::Latest, &[super::bucket::partition()].into(), client::Isolation::Uncommitted).await;
-assert!(end.is_err(), "it does not lead");
-alter(&admin, &[("remote.storage.enable", "false")]).await; has_all(cluster, 0, 200).await;
+        cluster.unset(BUCKET.0);
+        go_on_with_one(cluster).await;
+        let end = admin
+            .list_offsets(
+                OffsetAt::Latest,
+                &[super::bucket::partition()].into(),
+                client::Isolation::Uncommitted,
+            )
+            .await;
+        assert!(end.is_err(), "it does not lead");
+        alter(&admin, &[("remote.storage.enable", "false")]).await;
+        has_all(cluster, 0, 200).await;
     });
 }
 
@@ -138,11 +146,11 @@ fn what_was_written_without_the_bucket_stays_when_that_is_back() {
         go_on_with_one(cluster).await;
         elect_unclean_if_need_be(cluster, &Admin::new(cluster.clients())).await;
         alter(&admin, &[("remote.storage.enable", "false")]).await;
-produce(cluster, 200..700).await;
+        produce(cluster, 200..700).await;
         cluster.kill(1);
         cluster.set(BUCKET.0, BUCKET.1);
         cluster.start(1);
-alter(&admin, &[("remote.storage.enable", "true")]).await;
+        alter(&admin, &[("remote.storage.enable", "true")]).await;
         cluster.simulation.sleep(2 * SWEPT).await;
         has_all(cluster, 0, 700).await;
         assert!(segments(cluster, 1)[0] > 400, "copies go on");

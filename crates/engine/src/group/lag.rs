@@ -161,7 +161,10 @@ mod tests {
         }
         let empty = Readable { start: 30, end: 30 };
         assert_eq!(at("t", 0, 20).unread(empty), None);
-        assert_eq!([0, 29, 30].map(|offset| at("t", 0, offset).lag(empty, None).missed), [30, 1, 0]);
+        assert_eq!(
+            [0, 29, 30].map(|offset| at("t", 0, offset).lag(empty, None).missed),
+            [30, 1, 0]
+        );
     }
 
     #[test]

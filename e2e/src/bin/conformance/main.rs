@@ -1,0 +1,177 @@
+//! `cargo xtask conformance`: the test suites of client libraries, run against one broker.
+//!
+//! The suites expect `localhost:9092`, so the run has a network namespace of its own.
+
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    clippy::disallowed_methods,
+    reason = "real processes run in real time, beside real files"
+)]
+
+mod suites;
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use e2e::kafka::Kafka;
+use e2e::process::{Process, until};
+use e2e::room::{self, Room};
+use e2e::{ask, cache, server};
+
+use self::suites::{Outcome, Suite};
+
+const EXPECTED: &str = include_str!("expected.txt");
+const TOOLS: &[&str] = &["cargo", "bash", "make", "cc", "c++", "python3", "go", "timeout"];
+const SETTINGS: &str = "process.roles=broker,controller
+node.id=1
+controller.quorum.voters=1@127.0.0.1:9090
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9090
+advertised.listeners=PLAINTEXT://localhost:9092
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+auto.create.topics.enable=true
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+log.cleaner.backoff.ms=1000
+";
+
+/// Run the test suites of kafka-go and librdkafka. The first run downloads and builds them.
+#[derive(Parser)]
+#[command(name = "cargo xtask conformance")]
+struct Args {
+    /// Only these suites (kafka-go, librdkafka) or tests (TestConn, 0077).
+    only: Vec<String>,
+    /// Run against Apache Kafka, as the control.
+    #[arg(long)]
+    kafka: bool,
+    /// Tests of librdkafka that run at once.
+    #[arg(long, default_value_t = 6)]
+    jobs: usize,
+}
+
+fn main() -> Result<ExitCode> {
+    let args = Args::parse();
+    let room = Room::find("conformance", TOOLS)?.context("the suites cannot run here")?;
+    let kafka = Kafka::find()?.context("the suites need Java and Maven")?;
+    let (suites, klamm) = (Suite::build_all()?, server::klamm_binary()?);
+    if !room::is_inside() {
+        let status = room.enter(&[("KLAMM_BIN", &klamm.to_string_lossy())])?;
+        return Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+    }
+    cache::run(Command::new("ip").args(["link", "set", "lo", "up"]))?;
+    let logs = std::env::current_exe()?.with_file_name(if args.kafka {
+        "conformance-kafka"
+    } else {
+        "conformance-klamm"
+    });
+    fs::create_dir_all(&logs)?;
+    let (mut unexpected, mut ran) = (0, 0);
+    for suite in suites {
+        let mut tests = suite.tests()?;
+        tests.retain(|test| {
+            args.only.is_empty() || args.only.iter().any(|it| it == test || it == suite.name())
+        });
+        if tests.is_empty() {
+            continue;
+        }
+        let dir = tempfile::Builder::new().prefix("klamm-conformance-").tempdir()?;
+        suite.prepare(&kafka, dir.path())?;
+        let mut broker = start_broker(&suite, args.kafka.then_some(&kafka), &klamm, dir.path())?;
+        let outcomes = run_all(&suite, tests, suite.jobs(args.jobs), dir.path(), &logs)?;
+        ensure!(broker.is_running()?, "the broker exited\n{}", broker.notes());
+        ran += outcomes.len();
+        unexpected += report(suite.name(), &outcomes);
+    }
+    ensure!(ran > 0, "no suite or test has that name");
+    ensure!(
+        unexpected == 0 || args.kafka,
+        "{unexpected} unexpected failures; output is in {}",
+        logs.display()
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) -> Result<Process> {
+    let file = dir.join("server.properties");
+    fs::write(&file, format!("{SETTINGS}{}\nlog.dirs={}/data\n", suite.settings(), dir.display()))?;
+    let mut command = Command::new(if kafka.is_some() { Path::new("java") } else { klamm });
+    server::without_our_settings(&mut command);
+    match kafka {
+        Some(kafka) => {
+            let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", &file.to_string_lossy()];
+            kafka.tool("kafka.tools.StorageTool", &format)?;
+            command.args(["-Xmx2g", "-cp"]).arg(kafka.classpath()).arg("kafka.Kafka")
+        }
+        None => command.args(["broker", "--config"]),
+    };
+    let mut broker = Process::start("broker", command.arg(file), |_| None)?;
+    let find = wire::FindCoordinatorRequest {
+        coordinator_keys: vec!["ready".into()],
+        ..Default::default()
+    };
+    until("the broker coordinates groups", Duration::from_secs(120), || {
+        ensure!(broker.is_running()?, "the broker exited\n{}", broker.notes());
+        let answer = ask::ask(([127, 0, 0, 1], 9092).into(), &find, Duration::from_secs(5));
+        Ok(answer.ok().filter(|answer| answer.coordinators.iter().all(|it| it.error_code == 0)))
+    })?;
+    Ok(broker)
+}
+
+/// Runs each test in a process of its own, so that one that crashes ends no other.
+fn run_all(
+    suite: &Suite,
+    tests: Vec<String>,
+    jobs: usize,
+    dir: &Path,
+    logs: &Path,
+) -> Result<Vec<(String, Outcome)>> {
+    let queue = Mutex::new(tests.into_iter());
+    let next = || queue.lock().expect("no panic while it is held").next();
+    let work = || -> Result<Vec<(String, Outcome)>> {
+        let mut outcomes = Vec::new();
+        while let Some(test) = next() {
+            let path = logs.join(format!("{test}.log"));
+            let log = File::create(&path)?;
+            let status = suite.command(&test, dir).stdout(log.try_clone()?).stderr(log).status()?;
+            let mut found = suite.outcomes(&test, &String::from_utf8_lossy(&fs::read(&path)?));
+            if found.is_empty()
+                || (!status.success() && found.iter().all(|(_, it)| *it != Outcome::Failed))
+            {
+                found.retain(|(name, _)| *name != test);
+                found.push((test, Outcome::Failed));
+            }
+            outcomes.extend(found);
+        }
+        Ok(outcomes)
+    };
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        let done: Result<Vec<_>> =
+            workers.into_iter().map(|it| it.join().expect("a worker does not panic")).collect();
+        let mut all = done?.concat();
+        all.sort();
+        Ok(all)
+    })
+}
+
+/// Prints failures and totals; returns the number of failures that are not listed as expected.
+fn report(suite: &str, outcomes: &[(String, Outcome)]) -> usize {
+    let with = |wanted: Outcome| outcomes.iter().filter(move |(_, it)| *it == wanted);
+    let mut unexpected = 0;
+    for (test, _) in with(Outcome::Failed) {
+        let reason = EXPECTED.lines().find_map(|line| line.strip_prefix(test)?.strip_prefix(' '));
+        unexpected += usize::from(reason.is_none());
+        println!("failed: {test}: {}", reason.unwrap_or("UNEXPECTED"));
+    }
+    let [passed, failed, skipped] =
+        [Outcome::Passed, Outcome::Failed, Outcome::Skipped].map(|it| with(it).count());
+    println!("{suite}: {passed} passed, {failed} failed, {skipped} skipped");
+    unexpected
+}

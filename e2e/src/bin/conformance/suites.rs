@@ -1,0 +1,166 @@
+//! How each suite is obtained, run and read.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Result;
+use e2e::cache;
+use e2e::kafka::Kafka;
+
+const KAFKA_GO: &str = "github.com/segmentio/kafka-go";
+/// The Kafka version whose features the suites test.
+const KAFKA_VERSION: &str = "4.0.0";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Outcome {
+    Passed,
+    Failed,
+    Skipped,
+}
+
+/// A suite, and the directory in which it was built.
+pub(crate) enum Suite {
+    KafkaGo(PathBuf),
+    Librdkafka(PathBuf),
+}
+
+impl Suite {
+    pub(crate) fn build_all() -> Result<[Self; 2]> {
+        let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
+        let go = cache::built("kafka-go-suite", &clients.join("kafka-go"), |dir| {
+            let go = |arguments: &[&str]| {
+                cache::run(Command::new("go").args(arguments).current_dir(dir))
+            };
+            go(&["test", "-mod=mod", "-c", "-o", "suite", KAFKA_GO])?;
+            let source = go(&["list", "-m", "-f", "{{.Dir}}", KAFKA_GO])?;
+            Ok(std::os::unix::fs::symlink(source.trim(), dir.join("source"))?)
+        })?;
+        let c = cache::built("librdkafka", &clients.join("librdkafka"), |dir| {
+            cache::run(Command::new("./build.sh").current_dir(dir)).map(drop)
+        })?;
+        Ok([Self::KafkaGo(go), Self::Librdkafka(c.join("librdkafka/tests"))])
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::KafkaGo(_) => "kafka-go",
+            Self::Librdkafka(_) => "librdkafka",
+        }
+    }
+
+    /// The broker settings that the suite expects.
+    pub(crate) fn settings(&self) -> &'static str {
+        match self {
+            Self::KafkaGo(_) => {
+                "message.max.bytes=200000000\ngroup.initial.rebalance.delay.ms=3000"
+            }
+            Self::Librdkafka(_) => "num.partitions=4\ngroup.initial.rebalance.delay.ms=3000",
+        }
+    }
+
+    /// kafka-go's tests share topic and group names, so they run one at a time.
+    pub(crate) fn jobs(&self, wanted: usize) -> usize {
+        if matches!(self, Self::KafkaGo(_)) { 1 } else { wanted }
+    }
+
+    pub(crate) fn tests(&self) -> Result<Vec<String>> {
+        Ok(match self {
+            Self::KafkaGo(built) => {
+                let listed =
+                    cache::run(Command::new(built.join("suite")).args(["-test.list", "^Test"]))?;
+                listed.lines().map(str::to_owned).collect()
+            }
+            Self::Librdkafka(built) => {
+                let source = fs::read_to_string(built.join("test.c"))?;
+                let numbers =
+                    source.lines().filter_map(|line| line.strip_prefix("_TEST_DECL(")?.get(..4));
+                // Tests from 1000 on are manual.
+                let numbers: std::collections::BTreeSet<&str> =
+                    numbers.filter(|it| it.starts_with('0')).collect();
+                numbers.into_iter().map(str::to_owned).collect()
+            }
+        })
+    }
+
+    /// Writes librdkafka's configuration, and the scripts of Kafka's distribution that it calls.
+    pub(crate) fn prepare(&self, kafka: &Kafka, dir: &Path) -> Result<()> {
+        fs::write(
+            dir.join("test.conf"),
+            "bootstrap.servers=localhost:9092\nbroker.address.family=v4\n",
+        )?;
+        fs::create_dir(dir.join("bin"))?;
+        for (name, class) in [
+            ("topics", "org.apache.kafka.tools.TopicCommand"),
+            ("acls", "org.apache.kafka.tools.AclCommand"),
+        ] {
+            let (script, jars) = (dir.join(format!("bin/kafka-{name}.sh")), kafka.classpath());
+            let java = "java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1";
+            fs::write(
+                &script,
+                format!("#!/bin/sh\nexec {java} -cp '{}' {class} \"$@\"\n", jars.display()),
+            )?;
+            fs::set_permissions(&script, Permissions::from_mode(0o755))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn command(&self, test: &str, dir: &Path) -> Command {
+        let mut command = Command::new("timeout");
+        command.args(["--signal=KILL", "600"]);
+        match self {
+            Self::KafkaGo(built) => command
+                .arg(built.join("suite"))
+                .args([
+                    "-test.v",
+                    "-test.timeout=180s",
+                    "-test.parallel=8",
+                    "-test.run",
+                    &format!("^{test}$"),
+                ])
+                .current_dir(built.join("source"))
+                .env("KAFKA_VERSION", KAFKA_VERSION)
+                .env("KAFKA_SKIP_NETTEST", "1"),
+            // -L skips the tests that use no broker.
+            Self::Librdkafka(built) => command
+                .args(["./test-runner", "-p1", "-L"])
+                .current_dir(built)
+                .env("LD_LIBRARY_PATH", "../src:../src-cpp")
+                .env("RDKAFKA_TEST_CONF", dir.join("test.conf"))
+                .env("KAFKA_PATH", dir)
+                .env("BROKERS", "localhost:9092")
+                .env("TEST_KAFKA_VERSION", KAFKA_VERSION)
+                .env("TESTS", test),
+        };
+        command
+    }
+
+    /// The results in a test's output. A Go test with subtests counts as those.
+    pub(crate) fn outcomes(&self, test: &str, output: &str) -> Vec<(String, Outcome)> {
+        let rows = output.lines().filter_map(|line| match self {
+            Self::KafkaGo(_) => {
+                let (state, rest) = line.trim_start().strip_prefix("--- ")?.split_once(": ")?;
+                Some((rest.split(' ').next()?, state))
+            }
+            Self::Librdkafka(_) => {
+                let mut cells = line.strip_prefix('|')?.split('|');
+                let name = cells.next()?.split(' ').find(|word| word.starts_with(test))?;
+                Some((name, cells.next()?))
+            }
+        });
+        let states =
+            [("PASS", Outcome::Passed), ("FAIL", Outcome::Failed), ("SKIP", Outcome::Skipped)];
+        let all: Vec<(&str, Outcome)> = rows
+            .filter_map(|(name, state)| {
+                Some((name, states.iter().find(|it| state.contains(it.0))?.1))
+            })
+            .collect();
+        let is_parent =
+            |name: &str| all.iter().any(|(other, _)| other.starts_with(&format!("{name}/")));
+        all.iter()
+            .filter(|(name, _)| !is_parent(name))
+            .map(|(name, it)| ((*name).to_owned(), *it))
+            .collect()
+    }
+}

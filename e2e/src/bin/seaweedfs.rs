@@ -1,0 +1,131 @@
+//! `cargo xtask seaweedfs`: tiering and a restore on a second real S3 server, with and without versioning.
+
+#![allow(
+    clippy::print_stdout,
+    clippy::disallowed_methods,
+    reason = "real processes run in real time, beside real files"
+)]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use e2e::cache;
+use e2e::cluster::Cluster;
+use e2e::process::{Process, until};
+use e2e::s3::OWNER;
+use e2e::server::free_port;
+
+const LIMIT: Duration = Duration::from_secs(180);
+const RECORDS: u64 = 20_000;
+
+/// Tier a topic to SeaweedFS, delete the broker's disk, and restore the topic. Needs `weed` and `curl`.
+#[derive(Parser)]
+#[command(name = "cargo xtask seaweedfs")]
+struct Args;
+
+fn main() -> Result<()> {
+    Args::parse();
+    let missing = cache::missing(&["weed", "curl"]);
+    ensure!(missing.is_empty(), "not installed: {missing:?}; weed is in conda-forge's seaweedfs");
+    let (dir, port) = (tempfile::tempdir()?, free_port()?);
+    let mut weed = Command::new("weed");
+    weed.args([
+        "server",
+        "-s3",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+        "-dir=.",
+        "-master.telemetry=false",
+    ]);
+    weed.args([
+        "-master.volumeSizeLimitMB=100",
+        "-volume.max=100",
+        "-s3.port.iceberg=0",
+        &format!("-s3.port={port}"),
+    ]);
+    for part in ["master", "volume", "filer"] {
+        weed.arg(format!("-{part}.port={}", free_port()?));
+    }
+    for (name, value) in [("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)] {
+        weed.env(name, value);
+        fs::write(dir.path().join(name), value)?;
+    }
+    let server: Process = Process::start("weed", weed.current_dir(&dir), |_| None)?;
+    let endpoint = format!("http://127.0.0.1:{port}");
+    for bucket in ["plain", "versioned"] {
+        let url = format!("{endpoint}/{bucket}");
+        until("the bucket is created", LIMIT, || Ok(request(&["-XPUT", &url]).ok()))
+            .with_context(|| server.notes())?;
+        if bucket == "versioned" {
+            let body =
+                "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+            request(&[
+                "-XPUT",
+                "-HContent-Type: text/xml",
+                "-d",
+                body,
+                &format!("{url}?versioning="),
+            ])?;
+        }
+        tier_and_restore(&endpoint, bucket, dir.path())?;
+        println!("{bucket}: {RECORDS} records read from the bucket, and again after a restore");
+    }
+    Ok(())
+}
+
+fn request(arguments: &[&str]) -> Result<String> {
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-sS",
+        "--fail-with-body",
+        "--noproxy",
+        "*",
+        "--aws-sigv4",
+        "aws:amz:us-east-1:s3",
+        "-Hx-amz-content-sha256: UNSIGNED-PAYLOAD",
+    ]);
+    cache::run(curl.arg(format!("-u{}:{}", OWNER.0, OWNER.1)).args(arguments))
+}
+
+fn tier_and_restore(endpoint: &str, bucket: &str, dir: &Path) -> Result<()> {
+    let start = |more: &str| {
+        Cluster::start(
+            1,
+            &[
+                &format!("klamm.tier.bucket=s3://{bucket}"),
+                &format!("klamm.tier.endpoint={endpoint}"),
+                &format!("klamm.tier.credentials.dir={}", dir.display()),
+                "klamm.remote.copy.max.lag.ms=3000",
+                more,
+            ],
+        )
+    };
+    let (input, records) =
+        (dir.join("input"), (0..RECORDS).map(|it| format!("{it:01000}\n")).collect::<String>());
+    fs::write(&input, &records)?;
+    let is_whole = |cluster: &Cluster| {
+        ensure!(cluster.does("consume t -e")? == records, "the records differ");
+        cluster.does("tier verify t").map(drop)
+    };
+    let cluster = start("log.retention.check.interval.ms=1000")?;
+    cluster.does("topic create t -p 1 -c remote.storage.enable=true -c local.retention.ms=1")?;
+    cluster.does(&format!("produce t -z none -f {}", input.display()))?;
+    until("only the bucket has the records, and it has the cluster's state", LIMIT, || {
+        std::thread::sleep(Duration::from_secs(1));
+        let status: serde_json::Value =
+            serde_json::from_str(&cluster.does("tier status t -o json")?)?;
+        let has_state = request(&[&format!("{endpoint}/{bucket}")])?.contains("<Key>state/0");
+        Ok((status["topics"]["t"]["bucket"] == RECORDS && has_state).then_some(()))
+    })
+    .with_context(|| cluster.notes())?;
+    is_whole(&cluster)?;
+    drop(cluster);
+    let restored = start("klamm.tier.restore=true")?;
+    until("the topic is restored", LIMIT, || Ok(restored.does("topic describe t").ok()))
+        .with_context(|| restored.notes())?;
+    is_whole(&restored)
+}

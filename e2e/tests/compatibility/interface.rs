@@ -1,0 +1,165 @@
+//! The names that programs rely on may only grow.
+//!
+//! Settings, metrics and CRD fields are read from the reference, which other tests keep equal to the code.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use e2e::cluster::Cluster;
+use e2e::server::klamm_binary;
+use e2e::{ask, cache};
+use serde_json::Value;
+
+use crate::{fixture, recorded_checkout};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const JSON_COMMANDS: [&str; 13] = [
+    "consume t -g g -e",
+    "cluster status",
+    "cluster brokers",
+    "cluster features",
+    "cluster restart-check 1",
+    "cluster lease",
+    "topic list",
+    "topic describe t",
+    "group list",
+    "group describe g",
+    "group reset g --to beginning",
+    "tier status",
+    "doctor --watch 0s",
+];
+
+type Names = BTreeSet<String>;
+
+fn flags(binary: &Path, command: &str, names: &mut Names) -> Result<()> {
+    let help = cache::run(Command::new(binary).args(command.split(' ').skip(1)).arg("-h"))?;
+    let mut section = "";
+    for line in help.lines() {
+        let indent = line.len() - line.trim_start().len();
+        let mut words = line.split([' ', ',']).filter(|word| !word.is_empty());
+        match (indent, section) {
+            (0, _) => section = line,
+            (2, "Commands:") => {
+                if let Some(name) = words.next().filter(|name| *name != "help") {
+                    flags(binary, &format!("{command} {name}"), names)?;
+                }
+            }
+            (2 | 6, _) => {
+                let found = words.take_while(|word| word.starts_with('-'));
+                names.extend(
+                    found.map(|flag| format!("flag {command} {}", flag.trim_end_matches('.'))),
+                );
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn json_keys(path: &str, value: &Value, names: &mut Names) {
+    match value {
+        Value::Array(items) => {
+            items.iter().for_each(|item| json_keys(&format!("{path}[]"), item, names))
+        }
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                names.insert(format!("{path}.{key}"));
+                json_keys(&format!("{path}.{key}"), value, names);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn of_running_broker(names: &mut Names) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let cluster =
+        Cluster::start(1, &[&format!("klamm.tier.bucket=file://{}", dir.path().display())])?;
+    cluster.does("topic create t -p 1 -c remote.storage.enable=true")?;
+    let input = tempfile::NamedTempFile::new()?;
+    fs::write(&input, "key:value\n")?;
+    cluster.does(&format!("produce t -K : -H a=b -f {}", input.path().display()))?;
+    for command in JSON_COMMANDS {
+        let output = cluster.command(&format!("{command} -o json"))?.output()?;
+        let value = serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("{command}: {output:?}"))?;
+        json_keys(&format!("json {command}: "), &value, names);
+    }
+    let request = wire::ApiVersionsRequest {
+        client_software_name: "test".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    };
+    for api in ask::ask(cluster.address(1), &request, TIMEOUT)?.api_keys {
+        names.extend(
+            (api.min_version..=api.max_version).map(|it| format!("api {} v{it}", api.api_key)),
+        );
+    }
+    for route in ["/livez", "/readyz", "/startupz", "/metrics"] {
+        names.extend(
+            ask::get(cluster.http()[0].1, route, TIMEOUT).map(|_| format!("route {route}")),
+        );
+    }
+    Ok(())
+}
+
+fn of_reference(root: &Path, names: &mut Names) -> Result<()> {
+    for page in ["settings", "metrics", "resources"] {
+        let mut kind = String::new();
+        for line in fs::read_to_string(root.join(format!("docs/reference/{page}.md")))?.lines() {
+            if let Some(heading) = line.strip_prefix("### ").filter(|_| page == "resources") {
+                kind = format!(" {heading}");
+            }
+            let row = line.strip_prefix("| `").or_else(|| line.strip_prefix("### `"));
+            let Some((name, _)) = row.and_then(|row| row.split_once('`')) else { continue };
+            let labels = line.split('|').nth(3).filter(|_| page == "metrics").unwrap_or("");
+            names.insert(
+                format!("{page}{kind} {name} {}", labels.trim().replace('`', ""))
+                    .trim_end()
+                    .to_owned(),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn chart_values(path: &str, schema: &Value, names: &mut Names) {
+    for (key, schema) in [schema, &schema["items"]]
+        .into_iter()
+        .filter_map(|it| it["properties"].as_object())
+        .flatten()
+    {
+        names.insert(format!("{path}.{key}"));
+        chart_values(&format!("{path}.{key}"), schema, names);
+    }
+}
+
+#[test]
+fn every_released_name_still_exists() -> Result<()> {
+    let root =
+        recorded_checkout().unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    let mut names = Names::new();
+    flags(&klamm_binary()?, "klamm", &mut names)?;
+    of_running_broker(&mut names)?;
+    of_reference(&root, &mut names)?;
+    let chart = |file: &str| fs::read_to_string(root.join("charts/klamm-operator").join(file));
+    chart_values("chart ", &serde_json::from_str(&chart("values.schema.json")?)?, &mut names);
+    let rules = chart("rules/brokers.yaml")? + &chart("rules/operator.yaml")?;
+    names.extend(
+        rules.lines().filter_map(|line| Some(format!("alert {}", line.split_once("- alert: ")?.1))),
+    );
+    if recorded_checkout().is_some() {
+        fs::write(
+            fixture("interface.txt"),
+            names.iter().map(|name| format!("{name}\n")).collect::<String>(),
+        )?;
+    }
+    let released = fs::read_to_string(fixture("interface.txt"))?;
+    let removed: Vec<&str> = released.lines().filter(|name| !names.contains(*name)).collect();
+    assert!(removed.is_empty(), "removed since the release: {removed:#?}");
+    Ok(())
+}
