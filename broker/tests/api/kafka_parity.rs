@@ -86,14 +86,15 @@ fn consumers_get_no_run_of_empty_batches() {
         for _ in 0..13 {
             assert_eq!(error_of(peer, one_record(Codec::None, 300_000), 7).await, 0);
         }
-        peer.set("t", &[("cleanup.policy", "compact")]).await;
+        peer.set("t", &[("cleanup.policy", "compact"), ("segment.bytes", "1048576")]).await;
         let clock = world::World::real(world::real::RealOptions::default()).clock;
         for _ in 0..1000 {
             let (_, bytes) = peer.fetch("t", 0).await;
             let headers = Batches::new(&bytes).map(|batch| *batch.unwrap().header());
             let found: Vec<_> = headers.map(|it| (it.base_offset, it.record_count)).collect();
-            if found.first().is_some_and(|first| *first != (0, 1)) {
-                return assert_eq!(found[0], (11, 1));
+            assert!(found.iter().all(|(_, records)| *records > 0), "{found:?}");
+            if found.first() == Some(&(11, 1)) {
+                return;
             }
             clock.sleep(std::time::Duration::from_millis(30)).await;
         }

@@ -7,10 +7,7 @@ use wire::record::Batches;
 
 /// Removes the empty batches. If there are no others, the last one stays: it moves the consumer past the gap.
 pub(super) fn without_empty_batches(records: Records) -> Records {
-    let mut batches = records.chunks().flat_map(|chunk| Batches::new(chunk).flatten());
-    let has_empty = batches.any(|batch| batch.header().record_count == 0);
-    drop(batches);
-    if !has_empty {
+    if emptiness(&records).all(|is_empty| !is_empty) {
         return records;
     }
     let (mut kept, mut last_empty) = (Records::EMPTY, None);
@@ -27,4 +24,16 @@ pub(super) fn without_empty_batches(records: Records) -> Records {
         kept.push(chunk.slice(start..));
     }
     last_empty.filter(|_| kept.is_empty()).map_or(kept, Records::from)
+}
+
+/// Whether there are batches, and none of them has a record.
+pub(super) fn has_only_empty_batches(records: &Records) -> bool {
+    !records.is_empty() && emptiness(records).all(|is_empty| is_empty)
+}
+
+fn emptiness(records: &Records) -> impl Iterator<Item = bool> {
+    records
+        .chunks()
+        .flat_map(|chunk| Batches::new(chunk).flatten())
+        .map(|batch| batch.header().record_count == 0)
 }

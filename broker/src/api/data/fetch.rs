@@ -30,7 +30,7 @@ use world::tasks::Turns;
 use super::super::context::Call;
 use super::super::errors::KafkaCode;
 use super::super::{Body, number, reject};
-use super::empty_batches::without_empty_batches;
+use super::empty_batches::{has_only_empty_batches, without_empty_batches};
 use super::fetch_request::{Terms, read_request};
 use super::found::{Found, NO_NEWS};
 use super::leader_hint::Leaders;
@@ -52,6 +52,9 @@ const LOADS_MAX: usize = 8;
 /// So much is read from files before the owner does something else, though the page cache has it: a consumer that catches
 /// up asks for 50 times as much.
 const READ_AT_ONCE: usize = 1 << 20;
+
+/// Reads of one Fetch that may follow ones that found only empty batches.
+const EMPTY_READS_MAX: usize = 256;
 
 /// One partition to read, sent to its owner.
 #[derive(Clone)]
@@ -150,6 +153,9 @@ async fn fetch(
         let mut held = (!terms.reader.is_replica()).then(|| call.shared().answers.hold(most));
         let max_bytes = held.as_ref().map_or(terms.max_bytes, Held::bytes);
         read_round(call, &asks, &mut found, terms, max_bytes).await;
+        if !terms.reader.is_replica() {
+            skip_empty_segments(call, &asks, &mut found, terms, max_bytes).await;
+        }
         let bytes: usize = found.iter().map(|one| one.bytes).sum();
         let is_final =
             found.iter().any(Found::is_final) || has_later_marks(call, &plan, &found, terms);
@@ -237,7 +243,8 @@ async fn read_round(
     max_bytes: usize,
 ) {
     let shards = call.shared().shards();
-    let (mut budget, mut nothing_yet, mut loads) = (max_bytes, true, 0);
+    let taken: usize = found.iter().map(|one| one.bytes).sum();
+    let (mut budget, mut nothing_yet, mut loads) = (max_bytes.saturating_sub(taken), taken == 0, 0);
     // The owner of the partition that waited longest goes first.
     let first = asks.first().map_or(0, |ask| ask.id.shard(shards));
     for owner in (0..shards).map(|step| (first + step) % shards) {
@@ -282,6 +289,35 @@ async fn read_round(
             budget = budget.saturating_sub(one.bytes);
             nothing_yet &= one.bytes == 0;
         }
+    }
+}
+
+/// Reads on in partitions that gave only empty batches. A read ends with its segment, and compaction can empty many in a row.
+async fn skip_empty_segments(
+    call: &Call,
+    asks: &[Ask],
+    found: &mut Vec<Found>,
+    terms: &Terms,
+    max_bytes: usize,
+) {
+    for _ in 0..EMPTY_READS_MAX {
+        let mut again = Vec::new();
+        for empty in
+            found.extract_if(.., |one| has_only_empty_batches(&one.records) && one.is_cut())
+        {
+            let ask = asks
+                .iter()
+                .find(|ask| ask.slot == empty.slot)
+                .expect("only what was asked for is found");
+            // The first read has checked the epoch.
+            let wanted =
+                Wanted { fetch_offset: empty.next(), last_fetched_epoch: -1, ..ask.wanted };
+            again.push(Ask { wanted, ..*ask });
+        }
+        if again.is_empty() {
+            return;
+        }
+        read_round(call, &again, found, terms, max_bytes).await;
     }
 }
 

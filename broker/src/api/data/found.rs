@@ -104,7 +104,7 @@ impl Found {
     }
 
     /// The offset behind what was read.
-    fn next(&self) -> i64 {
+    pub(super) fn next(&self) -> i64 {
         let last = self.records.chunks().last().and_then(|piece| Batches::new(piece).last());
         let next = last.and_then(Result::ok).map(|batch| batch.header().next_offset());
         next.unwrap_or(self.readable.start)

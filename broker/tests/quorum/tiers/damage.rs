@@ -14,7 +14,7 @@ use world::simulated::BucketFaults;
 
 use super::bucket::{
     SETTINGS, SWEPT, TOPIC, alter, bound, bucket, create, create_at, has_all, keys, objects,
-    only_active_left, partition, produce, read, segments,
+    only_active_left, partition, produce, segments,
 };
 use crate::cluster::{Cluster, NODES, TIMEOUT, run_with};
 

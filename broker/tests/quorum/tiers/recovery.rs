@@ -115,11 +115,7 @@ fn without_its_bucket_a_recovered_partition_waits_until_tiering_is_disabled() {
         cluster.unset(BUCKET.0);
         go_on_with_one(cluster).await;
         let end = admin
-            .list_offsets(
-                OffsetAt::Latest,
-                &[super::bucket::partition()].into(),
-                client::Isolation::Uncommitted,
-            )
+            .list_offsets(OffsetAt::Latest, &[partition()].into(), client::Isolation::Uncommitted)
             .await;
         assert!(end.is_err(), "it does not lead");
         alter(&admin, &[("remote.storage.enable", "false")]).await;
