@@ -52,7 +52,7 @@ pub enum ConfigError {
         scope: Scope,
     },
     /// Two settings do not go together.
-    #[error("{key} = {value} does not go with {other}; hint: {hint}")]
+    #[error("{key} = {value} conflicts with {other}; hint: {hint}")]
     Conflict {
         /// The key.
         key: String,
@@ -97,8 +97,8 @@ impl ConfigError {
 
 fn read_only_hint(scope: Scope) -> &'static str {
     match scope {
-        Scope::AllBrokers => "it differs from broker to broker, or is read at the start only",
-        Scope::OneBroker => "it is read at the start only: set it in the file of --config",
+        Scope::AllBrokers => "it is a per-broker setting, or is only read at startup",
+        Scope::OneBroker => "it is only read at startup; set it in the --config file",
     }
 }
 

@@ -81,7 +81,7 @@ fn text(chars: &mut Peekable<Chars<'_>>, ends: impl Fn(char) -> bool) -> Result<
         }
     }
     // Java's escapes are UTF-16: a character beyond 16 bits is two of them.
-    String::from_utf16(&units).map_err(|_| "half of a surrogate pair".to_owned())
+    String::from_utf16(&units).map_err(|_| "unpaired surrogate in a Unicode escape".to_owned())
 }
 
 fn code_unit(chars: &mut Peekable<Chars<'_>>) -> Result<u16, String> {
@@ -132,7 +132,7 @@ mod tests {
         for (text, expected) in [
             ("a=1\n=2", "line 2: expected key=value, found \"=2\""),
             ("a = \\u00g0", "line 1: expected four hexadecimal digits after \\u"),
-            ("\n\na = \\uD83D", "line 3: half of a surrogate pair"),
+            ("\n\na = \\uD83D", "line 3: unpaired surrogate in a Unicode escape"),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }

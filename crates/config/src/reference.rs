@@ -6,16 +6,16 @@ use crate::rows::{broker, group, topic};
 use crate::setting::{Effect, Kind, Setting, Update, Valid};
 
 const HEAD: &str = "\
-<!-- Made from the tables in crates/config. `KLAMM_UPDATE=1 cargo test -p config` writes it anew. -->
+<!-- Generated from the tables in crates/config. `KLAMM_UPDATE=1 cargo test -p config` regenerates it. -->
 
 # Settings
 
-Every key is Kafka's, or begins with `klamm.`. *Default* is the value when no layer names the key; `null`
+Every key is Kafka's, or begins with `klamm.`. *Default* is the value when the key is not set; `null`
 means that there is none. An unknown key is an error, with the nearest known one as a hint.
 
 ## Precedence
 
-The first layer that names a key, from the top, decides.
+The highest layer that sets a key takes precedence.
 
 | Layer | Where it comes from |
 | --- | --- |
@@ -25,7 +25,7 @@ The first layer that names a key, from the top, decides.
 | command line | `--set key=value` |
 | environment | `KLAMM_LOG_DIRS` is `log.dirs`; `KLAMM_SHARDS` is `klamm.shards` |
 | Kafka's environment | only with `klamm broker --kafka-env`: `KAFKA_LOG_DIRS` and `KAFKA_CFG_LOG_DIRS` are `log.dirs`; `CLUSTER_ID` is `klamm.cluster.id` |
-| file | `klamm broker --config FILE`, in Java's `.properties` syntax; `${env:NAME}` in a value is what that variable holds |
+| file | `klamm broker --config FILE`, in Java's `.properties` syntax; `${env:NAME}` in a value expands to that variable |
 | default | the tables below |
 
 A topic that does not set a key takes the value of its *broker-wide names*, from left to right.
@@ -38,9 +38,9 @@ pub fn reference_markdown() -> String {
     section(&mut out, "Topic settings", topic::rows().filter(acts), false);
     section(&mut out, "Broker settings", broker::rows().filter(acts), true);
     out.push_str(
-        "\n# Settings without effect\n\nThey are accepted, so that files and tools made for Kafka work, \
-         and shown. The last column says why they change nothing, or that nothing but the default is \
-         accepted.\n",
+        "\n# Settings without effect\n\nKlamm accepts and reports these settings so that files \
+         and tools made for Kafka work. The last column says why a setting has no effect, or that \
+         only its default is accepted.\n",
     );
     idle(&mut out, "Topic settings without effect", topic::rows());
     idle(&mut out, "Broker settings without effect", broker::rows());
@@ -68,9 +68,9 @@ fn section(
         }
         if with_update {
             let update = match row.update {
-                Update::ReadOnly => "read at the start",
-                Update::PerBroker => "changeable per broker",
-                Update::ClusterWide => "changeable for all brokers",
+                Update::ReadOnly => "read at startup",
+                Update::PerBroker => "dynamic, per broker",
+                Update::ClusterWide => "dynamic, cluster-wide",
             };
             let _ = write!(out, "; {update}");
         }
@@ -79,7 +79,7 @@ fn section(
 }
 
 fn idle(out: &mut String, title: &str, rows: impl Iterator<Item = &'static Setting>) {
-    let _ = write!(out, "\n## {title}\n\n| Key | Default | What it is in Kafka | Why |\n");
+    let _ = write!(out, "\n## {title}\n\n| Key | Default | Meaning in Kafka | Reason |\n");
     out.push_str("| --- | --- | --- | --- |\n");
     for row in sorted(rows) {
         let why = match row.effect {

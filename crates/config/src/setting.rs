@@ -233,20 +233,20 @@ impl Setting {
     pub fn expected(&self) -> String {
         let kind = match self.kind {
             Kind::Boolean => "true or false",
-            Kind::Int => "a whole number of 32 bits",
-            Kind::Short => "a whole number of 16 bits",
-            Kind::Long => "a whole number of 64 bits",
+            Kind::Int => "a 32-bit integer",
+            Kind::Short => "a 16-bit integer",
+            Kind::Long => "a 64-bit integer",
             Kind::Double => "a number",
-            Kind::List => "a list divided by commas",
-            Kind::String | Kind::Class | Kind::Password => "a text",
+            Kind::List => "a comma-separated list",
+            Kind::String | Kind::Class | Kind::Password => "a string",
         };
         match self.valid {
             Valid::Any => kind.to_owned(),
             Valid::NonEmpty => format!("{kind} that is not empty"),
-            Valid::Listeners => "NAME://host:port, more of them divided by commas".to_owned(),
-            Valid::Voters => "id@host:port, more of them divided by commas".to_owned(),
+            Valid::Listeners => "a comma-separated list of NAME://host:port".to_owned(),
+            Valid::Voters => "a comma-separated list of id@host:port".to_owned(),
             Valid::ThrottledReplicas => {
-                "partition:broker, more of them divided by commas, or *".to_owned()
+                "a comma-separated list of partition:broker, or *".to_owned()
             }
             Valid::Bucket => "s3://BUCKET/PREFIX or file:///FOLDER".to_owned(),
             Valid::HttpAddress => "https://host:port or http://host:port".to_owned(),

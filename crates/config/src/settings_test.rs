@@ -51,11 +51,13 @@ fn dynamic_layers_take_dynamic_settings_only() {
     assert_eq!(with(&[("max.connections", "5")], &[("klamm.storage.limit.bytes", "5")]), Ok(()));
     assert_eq!(
         with(&[], &[("node.id", "5")]).unwrap_err(),
-        "node.id cannot be changed here; hint: it is read at the start only: set it in the file of --config"
+        "node.id cannot be changed here; hint: it is only read at startup; set it in the --config \
+         file"
     );
     assert_eq!(
         with(&[("klamm.storage.limit.bytes", "5")], &[]).unwrap_err(),
-        "klamm.storage.limit.bytes cannot be changed here; hint: it differs from broker to broker, or is read at the start only"
+        "klamm.storage.limit.bytes cannot be changed here; hint: it is a per-broker setting, or \
+         is only read at startup"
     );
     assert!(with(&[("max.connections", "-5")], &[]).is_err());
     assert!(with(&[("max.conections", "5")], &[]).is_err());
@@ -114,7 +116,8 @@ fn a_topic_goes_to_the_bucket_only_if_there_is_one_and_its_limits_make_sense() {
     };
     assert_eq!(
         check(&[], &[]).unwrap_err(),
-        "remote.storage.enable = true does not go with brokers that know no bucket; hint: name one in klamm.tier.bucket"
+        "remote.storage.enable = true conflicts with brokers that have no bucket configured; \
+         hint: set klamm.tier.bucket"
     );
     let bucket = [("klamm.tier.bucket", "s3://b")];
     assert_eq!(check(&bucket, &[]), Ok(()));
@@ -122,7 +125,8 @@ fn a_topic_goes_to_the_bucket_only_if_there_is_one_and_its_limits_make_sense() {
     assert_eq!(check(&bucket, &[("local.retention.bytes", "-1")]), Ok(()));
     assert_eq!(
         check(&bucket, &[("local.retention.ms", "604800001")]).unwrap_err(),
-        "local.retention.ms = 604800001 does not go with retention.ms = 604800000; hint: no more can stay on local disk than there is"
+        "local.retention.ms = 604800001 conflicts with retention.ms = 604800000; hint: local \
+         retention must not exceed total retention"
     );
     assert!(check(&bucket, &[("retention.bytes", "5"), ("local.retention.bytes", "-1")]).is_err());
 }

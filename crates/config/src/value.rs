@@ -352,14 +352,14 @@ impl std::str::FromStr for Listener {
             text.split_once("://").ok_or_else(|| format!("{text:?} is not NAME://host:port"))?;
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         if name.is_empty() || !name.chars().all(is_name) {
-            return Err(format!("{name:?} is not the name of a listener"));
+            return Err(format!("{name:?} is not a valid listener name"));
         }
         let (host, port) =
             address.rsplit_once(':').ok_or_else(|| format!("{text:?} has no port"))?;
         let port = port.parse().map_err(|_| format!("{port:?} is not a port"))?;
         let host = match host.strip_prefix('[') {
             Some(inner) => {
-                inner.strip_suffix(']').ok_or_else(|| format!("{host:?} lacks a bracket"))?
+                inner.strip_suffix(']').ok_or_else(|| format!("{host:?} has no closing bracket"))?
             }
             None if host.contains(':') => {
                 return Err(format!("{host:?} needs brackets: [{host}]"));
@@ -378,14 +378,14 @@ impl std::str::FromStr for BucketUrl {
         if let Some(folder) = text.strip_prefix("file://") {
             return match folder.starts_with('/') {
                 true => Ok(Self::Folder(folder.to_owned())),
-                false => Err(format!("{folder:?} is no absolute path: file:///FOLDER")),
+                false => Err(format!("{folder:?} is not an absolute path: file:///FOLDER")),
             };
         }
-        let path = text.strip_prefix("s3://").ok_or("it begins with neither s3:// nor file://")?;
+        let path = text.strip_prefix("s3://").ok_or("the URL must start with s3:// or file://")?;
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
         // Other programs take keys there. They would be told wherever the address is.
         if name.contains(['@', ':']) {
-            return Err("keys are no part of a bucket's address".to_owned());
+            return Err("the bucket URL must not contain credentials".to_owned());
         }
         let is_sound = |part: &str| !part.is_empty() && !part.contains(char::is_whitespace);
         let prefix = prefix.trim_matches('/');

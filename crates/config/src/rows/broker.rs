@@ -18,7 +18,7 @@ const fn unset(key: &'static str, kind: Kind) -> Setting {
 }
 
 /// Why settings of transactions do nothing yet.
-const TRANSACTIONS: &str = "acts when transactions arrive";
+const TRANSACTIONS: &str = "transactions are not supported yet";
 
 settings! {
     /// What a broker reads, resolved from all its layers.
@@ -27,20 +27,22 @@ settings! {
         node_id: i32 = row("node.id", Kind::Int, "1")
             .valid(Valid::AtLeast(0))
             .aliases(&[Alias { key: "broker.id", scale: 1 }]);
-        /// The cluster's id, 22 characters of URL-safe base64. Unset, a new data directory gets a new id
-        /// and an old one keeps its own.
+        /// The cluster id: 22 characters of URL-safe base64. If unset, a new data directory gets a
+        /// generated id and an existing one keeps its id.
         cluster_id: Option<String> = unset("klamm.cluster.id", Kind::String);
-        /// Whether voters with empty disks may form a new cluster: `initial`, or `join` if there was one with this
-        /// `klamm.cluster.id`, which is then gone on with or not at all. Who has data does not read it.
+        /// Whether voters with empty disks may form a new cluster. `initial` allows it. `join`
+        /// means that a cluster with this `klamm.cluster.id` already exists, so they may only join
+        /// it. Ignored by nodes that have data.
         formation: String = row("klamm.formation", Kind::String, "initial")
             .valid(Valid::OneOf(&["initial", "join"]));
-        /// What this node is: a `broker` that holds partitions, a `controller` that may vote on the metadata, or
-        /// both. A controller only listens on `controller.listener.names` alone, and clients do not hear of it.
+        /// The roles of this node: `broker` (holds partitions), `controller` (may vote in the
+        /// metadata quorum), or both. A dedicated controller listens only on
+        /// `controller.listener.names` and is not advertised to clients.
         process_roles: String = row("process.roles", Kind::List, "broker,controller")
             .valid(Valid::ListOf(&["broker", "controller"]));
-        /// The voters that a new cluster begins with, as `id@host:port`, divided by commas; the address is
-        /// an internal listener of theirs. All of them must be told the same list and the same `klamm.cluster.id`.
-        /// Empty, this broker is alone.
+        /// The initial voters of a new cluster, as a comma-separated list of `id@host:port`. Each
+        /// address must be an internal listener. All voters must have the same list and the same
+        /// `klamm.cluster.id`. If empty, the broker runs as a single-node cluster.
         controller_quorum_voters: Vec<QuorumVoter> =
             row("controller.quorum.voters", Kind::List, "").valid(Valid::Voters);
         /// Kafka's way to find a dynamic quorum, as `host:port`. Klamm finds controllers through
@@ -48,80 +50,81 @@ settings! {
         /// refuses to start, because it would form a separate cluster.
         controller_quorum_bootstrap_servers: String =
             row("controller.quorum.bootstrap.servers", Kind::List, "");
-        /// After how many bytes of decisions the metadata are written as a snapshot. Until then the
-        /// quorum keeps them in memory.
+        /// The number of bytes of metadata records after which a snapshot is written. Records since
+        /// the last snapshot are kept in memory.
         metadata_log_max_record_bytes_between_snapshots: i64 =
             row("metadata.log.max.record.bytes.between.snapshots", Kind::Long, "4194304")
                 .valid(Valid::AtLeast(1));
-        /// Where this broker runs, for placing replicas apart.
+        /// The rack of this broker, used for rack-aware replica placement.
         broker_rack: Option<String> = unset("broker.rack", Kind::String);
-        /// Where clients connect: `PLAINTEXT://host:port`, divided by commas. An empty host is every
-        /// interface, port 0 is any free one.
+        /// The addresses to listen on, as a comma-separated list of `PLAINTEXT://host:port`. An
+        /// empty host binds all interfaces, and port 0 picks a free port.
         listeners: Vec<Listener> =
             row("listeners", Kind::List, "PLAINTEXT://:9092").valid(Valid::Listeners);
-        /// The addresses that clients are told, if they differ from `listeners`. An empty host means this machine's
+        /// The addresses advertised to clients, if they differ from `listeners`. An empty host means this machine's
         /// host name, and port 0 means the port that was bound.
         advertised_listeners: Option<Vec<Listener>> = unset("advertised.listeners", Kind::List).valid(Valid::Listeners);
-        /// The listener on which brokers talk to each other. It is an internal one: what only brokers and
-        /// who operates them may ask is answered there, on those of `controller.listener.names`, and on
-        /// one named `forward`; on no other. Unset, it is the listener named `PLAINTEXT`, or else the
-        /// first that is advertised.
+        /// The listener for traffic between brokers. Klamm's internal and maintenance APIs are
+        /// served only on this listener, on `controller.listener.names`, and on a listener named
+        /// `forward`. Defaults to the listener named `PLAINTEXT`, or else the first advertised
+        /// listener.
         inter_broker_listener_name: Option<String> = unset("inter.broker.listener.name", Kind::String);
-        /// More internal listeners. In Kafka they are those of the controllers.
+        /// Additional internal listeners. In Kafka, these are the controller listeners.
         controller_listener_names: String = row("controller.listener.names", Kind::List, "");
-        /// The security protocol of each listener name, as `NAME:PROTOCOL`. Only `PLAINTEXT` exists in
-        /// this version; a listener with another protocol is refused.
+        /// The security protocol of each listener, as `NAME:PROTOCOL`. This version supports only
+        /// `PLAINTEXT` and rejects listeners with another protocol.
         listener_security_protocol_map: String = row(
             "listener.security.protocol.map",
             Kind::String,
             "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
         );
-        /// The directory of the data. One, for now: more than one is refused.
+        /// The data directory. Only one directory is supported.
         log_dir: String = row("log.dirs", Kind::List, "klamm-data")
             .valid(Valid::NonEmpty)
             .aliases(&[Alias { key: "log.dir", scale: 1 }]);
-        /// How many partitions a topic gets whose creator did not say.
+        /// The default number of partitions for new topics.
         num_partitions: i32 = row("num.partitions", Kind::Int, "1").valid(Valid::AtLeast(1));
-        /// How many replicas a topic gets whose creator did not say.
+        /// The default replication factor for new topics.
         default_replication_factor: i16 =
             row("default.replication.factor", Kind::Int, "1").valid(Valid::Between(1, 32_767));
-        /// Whether asking for the metadata of a topic that does not exist creates it.
+        /// Whether a Metadata request for an unknown topic creates it.
         auto_create_topics_enable: bool =
             row("auto.create.topics.enable", Kind::Boolean, "true");
         /// Whether topics may be deleted.
         delete_topic_enable: bool = row("delete.topic.enable", Kind::Boolean, "true");
-        /// How many partitions one cluster may have, and one request may create.
+        /// The maximum number of partitions in the cluster.
         max_partitions: i32 =
             row("klamm.max.partitions", Kind::Int, "200000").valid(Valid::AtLeast(1)).cluster_wide();
 
-        /// The largest request that a broker reads. A larger one closes its connection before any of it
-        /// is stored. What brokers ask each other may be larger.
+        /// The maximum request size. A larger request closes the connection before it is buffered.
+        /// Inter-broker requests may be larger.
         socket_request_max_bytes: i32 =
             row("socket.request.max.bytes", Kind::Int, "104857600").valid(Valid::AtLeast(1));
-        /// How many connections a broker keeps at once. Where clients have listeners of their own, other brokers are
-        /// let in beyond that.
+        /// The maximum number of connections to a broker. Other brokers are exempt if clients use
+        /// separate listeners.
         max_connections: i32 = row("max.connections", Kind::Int, "2147483647")
             .valid(Valid::AtLeast(0))
             .cluster_wide();
-        /// How many connections a broker keeps from one address, with the same exception.
+        /// The maximum number of connections from one IP address. Other brokers are exempt if
+        /// clients use separate listeners.
         max_connections_per_ip: i32 = row("max.connections.per.ip", Kind::Int, "2147483647")
             .valid(Valid::AtLeast(0))
             .cluster_wide();
-        /// A connection that was silent for this long is closed.
+        /// Connections that are idle for this long are closed.
         connections_max_idle_ms: i64 = row("connections.max.idle.ms", Kind::Long, "600000");
-        /// How many bytes of requests may be held at once; beyond it, sockets are not read. `-1` and `0` take a
-        /// share of `klamm.memory.bytes`.
+        /// The maximum bytes of requests held in memory. At the limit, the broker stops reading
+        /// from sockets. `-1` and `0` use a share of `klamm.memory.bytes`.
         queued_max_request_bytes: i64 =
             row("queued.max.request.bytes", Kind::Long, "-1").valid(Valid::AtLeast(-1));
-        /// How many connections the system may queue before they are accepted: a restarted broker is
-        /// met by all its clients at once. The system lowers it to `net.core.somaxconn`.
+        /// The maximum number of pending connections, capped by `net.core.somaxconn`. The default
+        /// is high because all clients reconnect at once after a restart.
         socket_listen_backlog_size: i32 =
             row("socket.listen.backlog.size", Kind::Int, "4096").valid(Valid::AtLeast(1));
 
-        /// The most that one Fetch answers, however much was asked for.
+        /// The maximum size of a Fetch response, regardless of what the client requests.
         fetch_max_bytes: i32 =
             row("fetch.max.bytes", Kind::Int, "57671680").valid(Valid::AtLeast(1024));
-        /// How many incremental fetch sessions a broker remembers.
+        /// The maximum number of incremental fetch sessions per broker.
         max_incremental_fetch_session_cache_slots: i32 =
             row("max.incremental.fetch.session.cache.slots", Kind::Int, "1000")
                 .valid(Valid::AtLeast(0));
@@ -129,7 +132,7 @@ settings! {
         producer_id_expiration_ms: i32 = row("producer.id.expiration.ms", Kind::Int, "86400000")
             .valid(Valid::AtLeast(1))
             .cluster_wide();
-        /// How often retention looks for segments to drop.
+        /// How often to check for segments that have exceeded retention.
         log_retention_check_interval_ms: i64 =
             row("log.retention.check.interval.ms", Kind::Long, "300000").valid(Valid::AtLeast(1));
 
@@ -146,20 +149,21 @@ settings! {
             row("group.max.size", Kind::Int, "2147483647").valid(Valid::AtLeast(1));
         /// The longest metadata text that may be stored with an offset.
         offset_metadata_max_bytes: i32 = row("offset.metadata.max.bytes", Kind::Int, "4096");
-        /// How long a commit may wait to be stored before it fails.
+        /// The timeout for writing an offset commit.
         offsets_commit_timeout_ms: i32 =
             row("offsets.commit.timeout.ms", Kind::Int, "5000").valid(Valid::AtLeast(1));
         /// How long the offsets of a group without members are kept.
         offsets_retention_minutes: i32 =
             row("offsets.retention.minutes", Kind::Int, "10080").valid(Valid::AtLeast(1));
-        /// How often expired offsets are looked for.
+        /// How often to check for expired offsets.
         offsets_retention_check_interval_ms: i64 =
             row("offsets.retention.check.interval.ms", Kind::Long, "600000")
                 .valid(Valid::AtLeast(1));
         /// How many partitions `__consumer_offsets` gets. Later changes have no effect.
         offsets_topic_num_partitions: i32 =
             row("offsets.topic.num.partitions", Kind::Int, "50").valid(Valid::AtLeast(1));
-        /// How many replicas `__consumer_offsets` has; while there are fewer brokers, one on each.
+        /// The replication factor of `__consumer_offsets`. While there are fewer brokers, each
+        /// broker has one replica.
         offsets_topic_replication_factor: i16 =
             row("offsets.topic.replication.factor", Kind::Short, "3").valid(Valid::AtLeast(1));
         /// The segment size of `__consumer_offsets`.
@@ -172,7 +176,8 @@ settings! {
             row("transaction.state.log.num.partitions", Kind::Int, "50")
                 .valid(Valid::AtLeast(1))
                 .inert(TRANSACTIONS);
-        /// How many replicas `__transaction_state` has; while there are fewer brokers, one on each.
+        /// The replication factor of `__transaction_state`. While there are fewer brokers, each
+        /// broker has one replica.
         transaction_topic_replication_factor: i16 =
             row("transaction.state.log.replication.factor", Kind::Short, "3")
                 .valid(Valid::AtLeast(1))
@@ -183,200 +188,210 @@ settings! {
                 .valid(Valid::AtLeast(1 << 20))
                 .inert(TRANSACTIONS);
 
-        /// How often a broker reports to the controller. A value above 750 takes effect only if
+        /// The interval of heartbeats to the controller. A value above 750 takes effect only if
         /// `broker.session.timeout.ms` is set as well.
         broker_heartbeat_interval_ms: i32 =
             row("broker.heartbeat.interval.ms", Kind::Int, "250").valid(Valid::Between(10, 60_000));
-        /// A broker that was silent for this long is fenced: its partitions get other leaders. Sooner, if
-        /// nobody listens at its address any more. The active controller's value counts for all brokers.
+        /// A broker is fenced, and its partitions get new leaders, after this long without a
+        /// heartbeat, or sooner if its address refuses connections. The active controller's value
+        /// applies to all brokers.
         broker_session_timeout_ms: i32 = row("broker.session.timeout.ms", Kind::Int, "1500")
             .valid(Valid::Between(100, 600_000));
         /// A follower that has not caught up with its leader for this long is out of sync.
         replica_lag_time_max_ms: i64 =
             row("replica.lag.time.max.ms", Kind::Long, "10000").valid(Valid::AtLeast(1)).cluster_wide();
-        /// How much a follower asks for per partition, in bytes.
+        /// The maximum bytes per partition in a replica fetch.
         replica_fetch_max_bytes: i32 =
             row("replica.fetch.max.bytes", Kind::Int, "1048576").valid(Valid::AtLeast(0));
-        /// How much a follower asks for at once, in bytes.
+        /// The maximum bytes in a replica fetch response.
         replica_fetch_response_max_bytes: i32 =
             row("replica.fetch.response.max.bytes", Kind::Int, "10485760").valid(Valid::AtLeast(0));
-        /// How long a leader may keep a follower's Fetch that it has nothing for.
+        /// The maximum time a replica fetch waits on the leader for new records.
         replica_fetch_wait_max_ms: i32 =
             row("replica.fetch.wait.max.ms", Kind::Int, "500").valid(Valid::Between(1, 10_000));
 
-        /// Which replica a consumer that says where it runs (`client.rack`) is sent to: unset, or with
-        /// `org.apache.kafka.common.replica.LeaderSelector`, the leader; with
-        /// `org.apache.kafka.common.replica.RackAwareReplicaSelector` one in its rack that is in sync.
+        /// Selects the replica that a consumer with `client.rack` reads from. Unset or
+        /// `org.apache.kafka.common.replica.LeaderSelector` selects the leader.
+        /// `org.apache.kafka.common.replica.RackAwareReplicaSelector` selects an in-sync replica in
+        /// the consumer's rack.
         replica_selector: ReplicaSelector = unset("replica.selector.class", Kind::String)
             .valid(Valid::OneOf(&ReplicaSelector::CLASSES));
-        /// How many bytes per second a broker sends, in all, to followers that are not in sync, of the
-        /// partitions that `leader.replication.throttled.replicas` names. Unset is no limit.
+        /// The maximum total bytes per second that a broker sends to out-of-sync followers of the
+        /// partitions in `leader.replication.throttled.replicas`. Unlimited if unset.
         leader_throttled_rate: Option<i64> =
             unset("leader.replication.throttled.rate", Kind::Long)
                 .valid(Valid::AtLeast(0))
                 .cluster_wide();
-        /// How many bytes per second a broker copies, in all, of the partitions that
-        /// `follower.replication.throttled.replicas` names and with which it is not in sync. Unset is no
-        /// limit.
+        /// The maximum total bytes per second that a broker fetches for its out-of-sync replicas in
+        /// `follower.replication.throttled.replicas`. Unlimited if unset.
         follower_throttled_rate: Option<i64> =
             unset("follower.replication.throttled.rate", Kind::Long)
                 .valid(Valid::AtLeast(0))
                 .cluster_wide();
 
-        /// Whether brokers get back what they are preferred to lead, once they are in sync.
+        /// Whether leadership returns automatically to preferred leaders once they are in sync.
         auto_leader_rebalance_enable: bool =
             row("auto.leader.rebalance.enable", Kind::Boolean, "true");
-        /// How often the controller looks for it.
+        /// How often the controller checks for leader imbalance.
         leader_imbalance_check_interval_seconds: i64 =
             row("leader.imbalance.check.interval.seconds", Kind::Long, "300")
                 .valid(Valid::AtLeast(1));
-        /// A broker gets it back when others lead more than so many percent of it.
+        /// Leadership returns to a broker when other brokers lead more than this percentage of the
+        /// partitions for which it is the preferred leader.
         leader_imbalance_per_broker_percentage: i32 =
             row("leader.imbalance.per.broker.percentage", Kind::Int, "10")
                 .valid(Valid::Between(0, 100));
-        /// Whether the balancer moves replicas by itself. It can be asked to at any time
-        /// (`klamm cluster balance --apply`). By default it waits for that: a move costs disk and network
-        /// when it is made, and takes replicas from where somebody may have put them.
+        /// Whether the balancer moves replicas automatically. Off by default, because moves use
+        /// disk and network bandwidth and override manual placement. `klamm cluster balance
+        /// --apply` runs it on demand.
         balance_enable: bool =
             row("klamm.balance.enable", Kind::Boolean, "false").cluster_wide();
-        /// How often the balancer looks for something to do.
+        /// How often the balancer checks for imbalance.
         balance_interval_ms: i64 = row("klamm.balance.interval.ms", Kind::Long, "300000")
             .valid(Valid::Between(1000, 86_400_000))
             .cluster_wide();
-        /// How many replicas the balancer moves at once. Two may have to change places.
+        /// The maximum number of replicas that the balancer moves at once. A swap needs two.
         balance_moves_max: i32 = row("klamm.balance.moves.max", Kind::Int, "10")
             .valid(Valid::AtLeast(2))
             .cluster_wide();
-        /// How many partitions at once are moved away from brokers that are drained.
+        /// The maximum number of partitions that are moved off draining brokers at once.
         drain_partitions_max: i32 =
             row("klamm.drain.partitions.max", Kind::Int, "10").valid(Valid::AtLeast(1)).cluster_wide();
-        /// How long a broker of several that is told to stop waits until it can be missed: until it has
-        /// the disruption lease, and no partition would be without a leader or enough replicas in sync.
-        /// Then it stops anyway. Keep it below the time after which it would be killed.
+        /// How long a broker in a multi-broker cluster waits on shutdown until it is safe to stop:
+        /// it holds the disruption lease, and no partition would go offline or under min ISR. After
+        /// this time it stops anyway. Keep it below the termination grace period.
         stop_wait_ms: i64 = row("klamm.stop.wait.ms", Kind::Long, "240000")
             .valid(Valid::AtLeast(0))
             .cluster_wide();
-        /// How long a broker that has stopped keeps the disruption lease if it does not come back. One
-        /// that does gives it back when it is in sync.
+        /// How long a stopped broker keeps the disruption lease if it does not return. A broker
+        /// that returns releases the lease once it is in sync.
         stop_lease_ms: i64 = row("klamm.stop.lease.ms", Kind::Long, "120000")
             .valid(Valid::Between(1000, 86_400_000))
             .cluster_wide();
 
-        /// Whether the logs of compacted topics are compacted.
+        /// Whether log compaction is enabled.
         cleaner_enable: bool = row("log.cleaner.enable", Kind::Boolean, "true");
-        /// How long the cleaner waits before it looks again which logs are worth it.
+        /// How long the log cleaner waits between checks for logs to compact.
         cleaner_backoff_ms: i64 = row("log.cleaner.backoff.ms", Kind::Long, "15000")
             .valid(Valid::AtLeast(0))
             .cluster_wide();
-        /// The most memory that the cleaner takes for its table of keys, and never more than an eighth of
-        /// `klamm.memory.bytes`; small logs need less. What does not fit is looked at in the next pass.
+        /// The maximum memory for the log cleaner's key map, capped at one eighth of
+        /// `klamm.memory.bytes`. Keys that do not fit are handled in the next pass.
         cleaner_buffer_bytes: i64 =
             row("log.cleaner.dedupe.buffer.size", Kind::Long, "134217728").cluster_wide();
-        /// How fast the cleaner may read and write on average, in bytes per second: it rests after each segment.
+        /// The maximum average I/O rate of the log cleaner, in bytes per second. The cleaner pauses
+        /// after each segment to stay within it.
         cleaner_bytes_per_second: f64 =
             row("log.cleaner.io.max.bytes.per.second", Kind::Double, "1.7976931348623157E308")
                 .cluster_wide();
 
-        /// Where old segments of topics with `remote.storage.enable` go: `s3://BUCKET/PREFIX`, or for trying things out a
-        /// folder that all brokers see, `file:///FOLDER`. All brokers and controllers of a cluster name the same, and no
-        /// other cluster does.
+        /// The remote storage location for topics with `remote.storage.enable`:
+        /// `s3://BUCKET/PREFIX`, or, for testing, a directory shared by all brokers,
+        /// `file:///FOLDER`. It must be the same on all brokers and controllers, and must not be
+        /// shared with another cluster.
         tier_bucket: Option<BucketUrl> =
             unset("klamm.tier.bucket", Kind::String).valid(Valid::Bucket);
-        /// The address of a store that is not Amazon's: `https://host:port`.
+        /// The endpoint of an S3-compatible object store other than Amazon S3: `https://host:port`.
         tier_endpoint: Option<String> =
             unset("klamm.tier.endpoint", Kind::String).valid(Valid::HttpAddress);
-        /// The region of the bucket. Unset, it is what `AWS_REGION` or the machine says; with `klamm.tier.endpoint`, it is
-        /// `us-east-1`.
+        /// The region of the bucket. Defaults to `AWS_REGION` or the instance's region, or to
+        /// `us-east-1` if `klamm.tier.endpoint` is set.
         tier_region: Option<String> = unset("klamm.tier.region", Kind::String);
-        /// Whether the bucket's name stands in the path of requests instead of the host's name. Unset, it does if
+        /// Whether to use path-style instead of virtual-hosted-style requests. Defaults to true if
         /// `klamm.tier.endpoint` is set.
         tier_path_style: Option<bool> = unset("klamm.tier.path.style", Kind::Boolean);
-        /// A file with the certificates, in PEM, of who may vouch for the store, instead of those that the system trusts.
-        /// It can be replaced at any time.
+        /// A PEM file with the CA certificates to trust for the object store, instead of the
+        /// system's. It can be replaced without a restart.
         tier_ca_file: Option<String> = unset("klamm.tier.ca.file", Kind::String);
-        /// A folder with the files `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and, if there is one,
-        /// `AWS_SESSION_TOKEN`, as a mounted Secret is. It is read again whenever they are needed, so they can be
-        /// replaced at any time. Unset, credentials come from where Amazon's tools look for them: the environment, a
-        /// web identity, the machine's role.
+        /// A directory, such as a mounted Secret, with the files `AWS_ACCESS_KEY_ID`,
+        /// `AWS_SECRET_ACCESS_KEY` and optionally `AWS_SESSION_TOKEN`. They can be rotated without
+        /// a restart. If unset, the AWS default credential chain is used: environment, web
+        /// identity, instance role.
         tier_credentials_dir: Option<String> = unset("klamm.tier.credentials.dir", Kind::String);
-        /// Whether requests carry checksums of their own where the protocol has them (`when_supported`), which older
-        /// stores refuse, or only where it demands them (`when_required`). Unset, it is the latter if
-        /// `klamm.tier.endpoint` is set.
+        /// When S3 requests include checksums: `when_supported`, which older object stores reject,
+        /// or `when_required`. Defaults to `when_required` if `klamm.tier.endpoint` is set.
         tier_checksum_mode: Option<String> = unset("klamm.tier.checksum.mode", Kind::String)
             .valid(Valid::OneOf(&["when_supported", "when_required"]));
-        /// How long an object stays in the bucket that nothing needs any more: longer than any read takes, and than a change
-        /// of the cluster's metadata needs to reach all brokers.
+        /// How long an unreferenced object stays in the bucket before it is deleted. It must exceed
+        /// the longest read, and the time a metadata change takes to reach all brokers.
         tier_grace_ms: i64 =
             row("klamm.tier.grace.ms", Kind::Long, "600000").valid(Valid::AtLeast(60_000));
-        /// How much of what was read of the bucket is kept on disk, in bytes, for who reads the same again; 0 is none. It makes
-        /// room when the volume is almost full.
+        /// The size in bytes of the disk cache for remote reads; 0 disables it. The cache is
+        /// dropped when the volume is almost full.
         tier_cache_bytes: i64 =
             row("klamm.tier.cache.bytes", Kind::Long, "1073741824").valid(Valid::AtLeast(0));
-        /// How many bytes of segments a broker may send to the bucket per second, on average (KIP-956). What has to wait
-        /// stays on the disks alone for longer.
+        /// The maximum average upload rate per broker, in bytes per second (KIP-956). Throttled
+        /// segments exist only on local disks for longer.
         tier_copy_rate: i64 =
             row("remote.log.manager.copy.max.bytes.per.second", Kind::Long, "9223372036854775807")
                 .valid(Valid::AtLeast(1))
                 .cluster_wide();
-        /// How many bytes of records a broker may read of the bucket for its consumers per second, on average (KIP-956).
-        /// What it has in its caches does not count.
+        /// The maximum average rate at which a broker reads from the bucket for consumers, in bytes
+        /// per second (KIP-956). Cache hits do not count.
         tier_fetch_rate: i64 =
             row("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, "9223372036854775807")
                 .valid(Valid::AtLeast(1))
                 .cluster_wide();
-        /// How long it takes until each segment in the bucket was read once, to find those that have rotted; -1 reads none.
+        /// The period over which every remote segment is read once to detect corruption; -1
+        /// disables verification.
         tier_verify_interval_ms: i64 =
             row("klamm.tier.verify.interval.ms", Kind::Long, "2592000000").valid(Valid::AtLeast(-1));
-        /// Whether a new cluster goes on with what an earlier one has left in the bucket (`true`): its id, its topics
-        /// and their settings, what groups have read, and all records that were copied. Until then it takes no topics.
-        /// With `read-only` it shows the topics of a cluster that may live on, follows it, takes no records, and
-        /// neither writes to the bucket nor removes anything there. An old cluster does not read it.
+        /// Whether a new cluster is restored from the bucket. `true` restores the cluster id,
+        /// topics, topic settings, committed offsets and all uploaded records; topics cannot be
+        /// created until it finishes. `read-only` serves and follows the topics of a cluster that
+        /// may still be running, rejects writes, and never modifies the bucket. Ignored by an
+        /// existing cluster.
         tier_restore: Restore =
             row("klamm.tier.restore", Kind::String, "false").valid(Valid::OneOf(&Restore::NAMES));
-        /// The `lifeId` of the cluster whose bucket it was, as the object `owner` has it: whoever sets it says that
-        /// none of its brokers will ever run again. `klamm.tier.restore=true` asks for it where the store passes over
-        /// the conditions of writes, so that cluster would not find out that the bucket has another owner.
+        /// The `lifeId` of the bucket's previous owner, from the `owner` object. Setting it
+        /// confirms that none of that cluster's brokers will run again. Required by
+        /// `klamm.tier.restore=true` if the object store ignores conditional writes, because the
+        /// previous cluster could not detect the takeover.
         tier_takeover: Option<String> = unset("klamm.tier.takeover", Kind::String);
 
-        /// How many threads carry partitions and connections; 0 is one per two cores.
+        /// The number of threads that serve partitions and connections; 0 means one per two cores.
         num_shards: i32 = row("klamm.shards", Kind::Int, "0").valid(Valid::Between(0, 1024));
-        /// The memory that requests, answers, caches, queues and what members bring to their groups share; 0 takes
-        /// half of what the process may use by its cgroup, 512 MiB at most.
+        /// The memory budget shared by requests, responses, caches, queues and group member
+        /// metadata; 0 means half of the cgroup memory limit, up to 512 MiB.
         memory_bytes: i64 = row("klamm.memory.bytes", Kind::Long, "0").valid(Valid::AtLeast(0));
         /// How much of each shard's newest data is served from memory.
         tail_cache_bytes: i64 =
             row("klamm.tail.cache.bytes", Kind::Long, "67108864").valid(Valid::AtLeast(0));
-        /// A written record is on disk at the latest after this time.
+        /// The maximum time before a written record is flushed to disk.
         flush_interval_ms: i64 = row("klamm.flush.interval.ms", Kind::Long, "1000")
             .valid(Valid::Between(1, 60_000))
             .cluster_wide();
-        /// How many bytes of disk the logs may take before producers are refused; 0 is no limit.
+        /// The total log size in bytes at which produce requests are rejected; 0 means no limit.
         storage_limit_bytes: i64 = row("klamm.storage.limit.bytes", Kind::Long, "0")
             .valid(Valid::AtLeast(0))
             .per_broker();
-        /// The file whose content changes with every start of the machine.
+        /// The file with the host's boot id, used to detect a reboot.
         boot_id_path: String =
             row("klamm.boot.id.path", Kind::String, "/proc/sys/kernel/random/boot_id")
                 .valid(Valid::NonEmpty);
-        /// Where `/livez`, `/readyz`, `/startupz` and `/metrics` are served, `host:port`; empty is
-        /// nowhere.
+        /// The `host:port` that serves `/livez`, `/readyz`, `/startupz` and `/metrics`; empty
+        /// disables it.
         http_listener: String = row("klamm.http.listener", Kind::String, "127.0.0.1:9644");
-        /// How many topics have metrics of their own on a broker; the others are counted together, as `(others)`.
+        /// The maximum number of topics with their own metric series on a broker. The rest are
+        /// combined as `(others)`.
         metrics_topics_max: i32 =
             row("klamm.metrics.topics.max", Kind::Int, "1000").valid(Valid::Between(0, 100_000));
-        /// For how many pairs of a group and a topic a broker tells the lag apart; of the others it tells the sum of records
-        /// and the longest time, as `(others)`.
+        /// The maximum number of group and topic pairs with their own lag series on a broker. The
+        /// rest are combined as `(others)`, with the total lag in records and the maximum in
+        /// seconds.
         metrics_groups_max: i32 =
             row("klamm.metrics.groups.max", Kind::Int, "1000").valid(Valid::Between(0, 100_000));
-        /// A request that takes so long gets a line in the log, and is traced; -1 for none. Waiting for records, or for
-        /// others to join a group, does not count.
+        /// Requests that take at least this long are logged and traced; -1 disables this. Time
+        /// spent waiting for records or for other members to join a group does not count.
         slow_request_ms: i64 = row("klamm.slow.request.ms", Kind::Long, "1000")
             .valid(Valid::AtLeast(-1))
             .cluster_wide();
-        /// Where a collector takes traces of requests, as OTLP over HTTP: `http://host:4318`. Unset, none are sent.
+        /// The OTLP/HTTP endpoint for request traces: `http://host:4318`. If unset, no traces are
+        /// exported.
         trace_endpoint: Option<String> =
             unset("klamm.trace.endpoint", Kind::String).valid(Valid::HttpAddress);
-        /// One of so many requests is traced, besides those that are slow or fail; 0 for only these.
+        /// Trace one in this many requests, in addition to slow and failed requests; 0 traces only
+        /// those.
         trace_sample_every: i64 = row("klamm.trace.sample.every", Kind::Long, "1000")
             .valid(Valid::AtLeast(0))
             .cluster_wide();
@@ -425,7 +440,12 @@ impl BrokerConfig {
         self.check_roles()?;
         self.standalone_controller()?;
         if list(&self.log_dir).count() != 1 {
-            return Err(conflict("log.dirs", &self.log_dir, "this version", "name one directory"));
+            return Err(conflict(
+                "log.dirs",
+                &self.log_dir,
+                "this version",
+                "specify exactly one directory",
+            ));
         }
         if self.broker_session_timeout_ms < self.broker_heartbeat_interval_ms.saturating_mul(2) {
             return Err(conflict(
@@ -435,7 +455,7 @@ impl BrokerConfig {
                     "broker.heartbeat.interval.ms = {}",
                     self.broker_heartbeat_interval_ms
                 ),
-                "a session holds at least two heartbeats",
+                "the session timeout must be at least twice the heartbeat interval",
             ));
         }
         let (least, most) = (self.group_min_session_timeout_ms, self.group_max_session_timeout_ms);
@@ -485,8 +505,8 @@ impl BrokerConfig {
             return Err(conflict(
                 "process.roles",
                 roles,
-                "controller.quorum.voters, which name this node",
-                "a voter is a controller",
+                "controller.quorum.voters, which lists this node",
+                "a voter must have the controller role",
             ));
         }
         let mut clients = self.advertised().iter().filter(|one| !self.is_controllers(&one.name));
@@ -495,13 +515,13 @@ impl BrokerConfig {
                 "process.roles",
                 roles,
                 format_args!("the listener {listener}"),
-                "a controller only listens on controller.listener.names alone",
+                "a dedicated controller may only have listeners in controller.listener.names",
             )),
             (false, None) => Err(conflict(
                 "controller.listener.names",
                 &self.controller_listener_names,
                 format_args!("process.roles = {roles}"),
-                "clients need a listener of the broker's own",
+                "a broker needs at least one listener that is not a controller listener",
             )),
             (true, None) | (false, Some(_)) => Ok(()),
         }
@@ -517,7 +537,7 @@ impl BrokerConfig {
                 return Err(conflict(
                     "listeners",
                     listener,
-                    "a listener before it",
+                    "an earlier listener",
                     "each needs its own name and port",
                 ));
             }
@@ -530,7 +550,7 @@ impl BrokerConfig {
                         "listeners",
                         listener,
                         format_args!("its security protocol {protocol}"),
-                        "only PLAINTEXT exists in this version",
+                        "only PLAINTEXT is supported in this version",
                     ));
                 }
                 None => {
@@ -553,15 +573,15 @@ impl BrokerConfig {
                     "advertised.listeners",
                     listener,
                     "listeners",
-                    "advertise only names that stand in listeners",
+                    "advertise only names that are defined in listeners",
                 ));
             }
             if matches!(listener.host.as_str(), "0.0.0.0" | "::") {
                 return Err(conflict(
                     "advertised.listeners",
                     listener,
-                    "clients, who cannot connect to it",
-                    "advertise an address or a name that leads here",
+                    "client access: it is not a routable address",
+                    "advertise an address or host name that clients can reach",
                 ));
             }
         }
@@ -570,8 +590,8 @@ impl BrokerConfig {
                 Err(conflict(
                     "inter.broker.listener.name",
                     name,
-                    "what is advertised",
-                    "name one of advertised.listeners, or of listeners if those are unset",
+                    "the advertised listeners",
+                    "use a name from advertised.listeners, or from listeners if that is unset",
                 ))
             }
             Some(_) | None => Ok(()),

@@ -39,51 +39,62 @@ fn what_would_do_harm_is_refused() {
     for (text, expected) in [
         (
             "log.dirs=/a,/b",
-            "log.dirs = /a,/b does not go with this version; hint: name one directory",
+            "log.dirs = /a,/b conflicts with this version; hint: specify exactly one directory",
         ),
         (
             "log.dirs=",
-            "invalid value for log.dirs: \"\", expected a list divided by commas that is not empty",
+            "invalid value for log.dirs: \"\", expected a comma-separated list that is not empty",
         ),
         (
             "listeners=localhost:9092",
-            "invalid value for listeners: \"localhost:9092\", expected NAME://host:port, more of them divided by commas",
+            "invalid value for listeners: \"localhost:9092\", expected a comma-separated list of \
+             NAME://host:port",
         ),
         (
             "listeners=SSL://:9093",
-            "listeners = SSL://:9093 does not go with its security protocol SSL; hint: only PLAINTEXT exists in this version",
+            "listeners = SSL://:9093 conflicts with its security protocol SSL; hint: only \
+             PLAINTEXT is supported in this version",
         ),
         (
             "listeners=IN://:9093",
-            "listeners = IN://:9093 does not go with listener.security.protocol.map; hint: add NAME:PLAINTEXT for it there",
+            "listeners = IN://:9093 conflicts with listener.security.protocol.map; hint: add \
+             NAME:PLAINTEXT for it there",
         ),
         (
             "listeners=PLAINTEXT://:1,PLAINTEXT://:2",
-            "listeners = PLAINTEXT://:2 does not go with a listener before it; hint: each needs its own name and port",
+            "listeners = PLAINTEXT://:2 conflicts with an earlier listener; hint: each needs its \
+             own name and port",
         ),
         (
             "advertised.listeners=PLAINTEXT://0.0.0.0:1",
-            "advertised.listeners = PLAINTEXT://0.0.0.0:1 does not go with clients, who cannot connect to it; hint: advertise an address or a name that leads here",
+            "advertised.listeners = PLAINTEXT://0.0.0.0:1 conflicts with client access: it is not \
+             a routable address; hint: advertise an address or host name that clients can reach",
         ),
         (
             "advertised.listeners=X://a:1",
-            "advertised.listeners = X://a:1 does not go with listeners; hint: advertise only names that stand in listeners",
+            "advertised.listeners = X://a:1 conflicts with listeners; hint: advertise only names \
+             that are defined in listeners",
         ),
         (
             "inter.broker.listener.name=X",
-            "inter.broker.listener.name = X does not go with what is advertised; hint: name one of advertised.listeners, or of listeners if those are unset",
+            "inter.broker.listener.name = X conflicts with the advertised listeners; hint: use a \
+             name from advertised.listeners, or from listeners if that is unset",
         ),
         (
             "process.roles=broker\ncontroller.quorum.voters=1@a:1",
-            "process.roles = broker does not go with controller.quorum.voters, which name this node; hint: a voter is a controller",
+            "process.roles = broker conflicts with controller.quorum.voters, which lists this \
+             node; hint: a voter must have the controller role",
         ),
         (
             "process.roles=controller",
-            "process.roles = controller does not go with the listener PLAINTEXT://:9092; hint: a controller only listens on controller.listener.names alone",
+            "process.roles = controller conflicts with the listener PLAINTEXT://:9092; hint: a \
+             dedicated controller may only have listeners in controller.listener.names",
         ),
         (
             "controller.listener.names=PLAINTEXT",
-            "controller.listener.names = PLAINTEXT does not go with process.roles = broker,controller; hint: clients need a listener of the broker's own",
+            "controller.listener.names = PLAINTEXT conflicts with process.roles = \
+             broker,controller; hint: a broker needs at least one listener that is not a \
+             controller listener",
         ),
         (
             "ssl.keystore.location=/x",
@@ -95,11 +106,13 @@ fn what_would_do_harm_is_refused() {
         ),
         (
             "group.min.session.timeout.ms=10\ngroup.max.session.timeout.ms=5",
-            "group.min.session.timeout.ms = 10 does not go with group.max.session.timeout.ms = 5; hint: the minimum must not exceed the maximum",
+            "group.min.session.timeout.ms = 10 conflicts with group.max.session.timeout.ms = 5; \
+             hint: the minimum must not exceed the maximum",
         ),
         (
             "broker.session.timeout.ms=400",
-            "broker.session.timeout.ms = 400 does not go with broker.heartbeat.interval.ms = 250; hint: a session holds at least two heartbeats",
+            "broker.session.timeout.ms = 400 conflicts with broker.heartbeat.interval.ms = 250; \
+             hint: the session timeout must be at least twice the heartbeat interval",
         ),
         (
             "num.partition=3",

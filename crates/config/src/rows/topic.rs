@@ -21,13 +21,13 @@ const fn same(key: &'static str) -> Alias {
 settings! {
     /// What a topic reads, resolved from its overrides and the broker's layers.
     pub struct TopicConfig {
-        /// What happens to old segments: `delete` drops them by age and size, `compact` keeps the latest
-        /// record of each key, both do both, and an empty list keeps everything.
+        /// The retention policy: `delete` removes old segments by age and size, and `compact` keeps
+        /// the latest record of each key. Both can be combined. An empty list keeps everything.
         cleanup_policy: CleanupPolicy = row("cleanup.policy", Kind::List, "delete")
             .valid(Valid::ListOf(&["compact", "delete"]))
             .aliases(&[same("log.cleanup.policy")]);
-        /// The codec in which batches are stored. `producer` keeps the bytes that the producer sent; with
-        /// any other, a broker unpacks and packs again what came in another codec, which takes its time.
+        /// The compression codec for stored batches. `producer` keeps them as sent. With any other
+        /// value, the broker recompresses batches that use a different codec, which costs CPU.
         compression_type: Compression = row("compression.type", Kind::String, "producer")
             .valid(Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
             .aliases(&[same("compression.type")]);
@@ -44,12 +44,13 @@ settings! {
         compression_zstd_level: i32 = row("compression.zstd.level", Kind::Int, "3")
             .valid(Valid::Between(-131_072, 22))
             .aliases(&[same("compression.zstd.level")]);
-        /// How long a tombstone stays readable after it was compacted, so that a reader which started
+        /// How long a tombstone is retained after compaction, so that a consumer that started
         /// earlier still sees the deletion.
         delete_retention_ms: i64 = row("delete.retention.ms", Kind::Long, "86400000")
             .valid(Valid::AtLeast(0))
             .aliases(&[same("log.cleaner.delete.retention.ms")]);
-        /// How long the files of a dropped segment stay on disk, for readers that still hold them.
+        /// How long the files of a deleted segment stay on disk, so that reads in progress can
+        /// finish.
         file_delete_delay_ms: i64 = row("file.delete.delay.ms", Kind::Long, "60000")
             .valid(Valid::AtLeast(0))
             .aliases(&[same("log.segment.delete.delay.ms")]);
@@ -63,75 +64,77 @@ settings! {
         flush_ms: i64 = row("flush.ms", Kind::Long, "9223372036854775807")
             .valid(Valid::AtLeast(0))
             .aliases(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]);
-        /// The replicas, as `partition:broker`, that copy from their leaders at no more than
-        /// `follower.replication.throttled.rate` while they are not in sync; `*` is all.
+        /// The follower replicas, as `partition:broker`, that are limited by
+        /// `follower.replication.throttled.rate` while out of sync; `*` means all.
         follower_throttled_replicas: ThrottledReplicas =
             row("follower.replication.throttled.replicas", Kind::List, "")
                 .valid(Valid::ThrottledReplicas);
-        /// At most this many bytes of log lie between two entries of the offset index.
+        /// The maximum bytes of log between two entries of the offset index.
         index_interval_bytes: i32 = row("index.interval.bytes", Kind::Int, "4096")
             .valid(Valid::AtLeast(0))
             .aliases(&[same("log.index.interval.bytes")]);
-        /// When an acknowledged record is safe: `fsync` waits until `min.insync.replicas` disks have it,
-        /// `replicated` until the in-sync replicas have it in memory, `auto` is `fsync` for a topic with
-        /// one replica and `replicated` for others.
+        /// When a write is acknowledged. `fsync`: after `min.insync.replicas` replicas have flushed
+        /// it to disk. `replicated`: after the in-sync replicas have it in memory. `auto`: `fsync`
+        /// for topics with one replica, otherwise `replicated`.
         durability: Option<Durability> = row("klamm.durability", Kind::String, "auto")
             .valid(Valid::OneOf(&["auto", "fsync", "replicated"]))
             .aliases(&[same("klamm.durability")]);
-        /// How long a record of a tiered topic may be on the brokers' disks alone: a segment is closed when it is this
-        /// old, and copied. It is what is lost at most if all disks are, beside what `remote.copy.lag.*` holds back on purpose.
+        /// The age at which a segment of a tiered topic is rolled and uploaded. This bounds the
+        /// data lost if all disks fail, apart from any delay set by `remote.copy.lag.*`.
         remote_copy_max_lag_ms: i64 = row("klamm.remote.copy.max.lag.ms", Kind::Long, "3600000")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("klamm.remote.copy.max.lag.ms")]);
         /// Whether the broker decompresses each produced batch and validates its records. Turning it off saves CPU, but
         /// a faulty producer can then store a batch that blocks consumers.
         validate_compressed: bool = row("klamm.validate.compressed", Kind::Boolean, "true");
-        /// The leaders, as `partition:broker`, that send to followers at no more than
-        /// `leader.replication.throttled.rate` while these are not in sync; `*` is all.
+        /// The leader replicas, as `partition:broker`, whose traffic to out-of-sync followers is
+        /// limited by `leader.replication.throttled.rate`; `*` means all.
         leader_throttled_replicas: ThrottledReplicas =
             row("leader.replication.throttled.replicas", Kind::List, "")
                 .valid(Valid::ThrottledReplicas);
-        /// How many bytes of a tiered partition stay on local disk, of what is in the bucket as well; `-2` follows
-        /// `retention.bytes`, `-1` is no limit.
+        /// The local size of a tiered partition above which uploaded segments are deleted from
+        /// disk; `-2` uses `retention.bytes`, `-1` means no limit.
         local_retention_bytes: i64 = row("local.retention.bytes", Kind::Long, "-2")
             .valid(Valid::AtLeast(-2))
             .aliases(&[same("log.local.retention.bytes")]);
-        /// How long a record of a tiered topic stays on local disk once it is in the bucket as well; `-2` follows
-        /// `retention.ms`, `-1` is for ever.
+        /// How long records of a tiered topic are kept on local disk. Only uploaded segments are
+        /// deleted. `-2` uses `retention.ms`, `-1` means no limit.
         local_retention_ms: i64 = row("local.retention.ms", Kind::Long, "-2")
             .valid(Valid::AtLeast(-2))
             .aliases(&[same("log.local.retention.ms")]);
-        /// The largest record batch that a producer may send, as sent.
+        /// The maximum size of a record batch, after compression by the producer.
         max_message_bytes: i32 = row("max.message.bytes", Kind::Int, "1048588")
             .valid(Valid::AtLeast(0))
             .aliases(&[same("message.max.bytes")]);
-        /// The largest size that one record of a packed batch may have after decompression; a larger one is
-        /// refused. Anything below the default makes a broker unpack all packed batches.
+        /// The maximum decompressed size of one record in a compressed batch; larger records are
+        /// rejected. Any value below the default makes the broker decompress every compressed
+        /// batch.
         max_decompressed_message_bytes: i32 =
             row("max.decompressed.message.bytes", Kind::Int, "2147483639")
                 .valid(Valid::Between(1, 2_147_483_639))
                 .aliases(&[same("max.decompressed.message.bytes")]);
-        /// A record is compacted at the latest after this time, even if little else has changed.
+        /// The maximum time a record stays uncompacted, regardless of `min.cleanable.dirty.ratio`.
         max_compaction_lag_ms: i64 =
             row("max.compaction.lag.ms", Kind::Long, "9223372036854775807")
                 .valid(Valid::AtLeast(1))
                 .aliases(&[same("log.cleaner.max.compaction.lag.ms")]);
-        /// How far a producer's timestamp may lie in the future of the broker's clock.
+        /// How far a record's timestamp may be ahead of the broker's clock.
         message_timestamp_after_max_ms: i64 =
             row("message.timestamp.after.max.ms", Kind::Long, "3600000")
                 .valid(Valid::AtLeast(0))
                 .aliases(&[same("log.message.timestamp.after.max.ms")]);
-        /// How far a producer's timestamp may lie in the past of the broker's clock.
+        /// How far a record's timestamp may be behind the broker's clock.
         message_timestamp_before_max_ms: i64 =
             row("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807")
                 .valid(Valid::AtLeast(0))
                 .aliases(&[same("log.message.timestamp.before.max.ms")]);
-        /// Whose clock stamps a record: the producer's (`CreateTime`) or the broker's (`LogAppendTime`).
+        /// Whether record timestamps are set by the producer (`CreateTime`) or the broker
+        /// (`LogAppendTime`).
         message_timestamp_type: TimestampType =
             row("message.timestamp.type", Kind::String, "CreateTime")
                 .valid(Valid::OneOf(&["CreateTime", "LogAppendTime"]))
                 .aliases(&[same("log.message.timestamp.type")]);
-        /// The share of a log that must have been superseded before compaction is worth its work.
+        /// The minimum ratio of uncompacted (dirty) bytes to total bytes for a log to be compacted.
         min_cleanable_dirty_ratio: f64 = row("min.cleanable.dirty.ratio", Kind::Double, "0.5")
             .valid(Valid::Fraction(0.0, 1.0))
             .aliases(&[same("log.cleaner.min.cleanable.ratio")]);
@@ -139,7 +142,7 @@ settings! {
         min_compaction_lag_ms: i64 = row("min.compaction.lag.ms", Kind::Long, "0")
             .valid(Valid::AtLeast(0))
             .aliases(&[same("log.cleaner.min.compaction.lag.ms")]);
-        /// A producer with `acks=all` is answered only while this many replicas are in sync.
+        /// The minimum number of in-sync replicas for a write with `acks=all` to succeed.
         min_insync_replicas: i32 = row("min.insync.replicas", Kind::Int, "1")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("min.insync.replicas")]);
@@ -147,29 +150,30 @@ settings! {
         preallocate: bool = row("preallocate", Kind::Boolean, "false")
             .aliases(&[same("log.preallocate")])
             .inert("segments grow as they are written");
-        /// A closed segment is copied to the bucket when this many bytes follow it, or sooner by `remote.copy.lag.ms`; 0 is
-        /// at once, `-1` follows `local.retention.bytes`.
+        /// A closed segment is uploaded once this many bytes follow it, or earlier if
+        /// `remote.copy.lag.ms` is reached; 0 means immediately, `-1` uses `local.retention.bytes`.
         remote_copy_lag_bytes: i64 = row("remote.copy.lag.bytes", Kind::Long, "-1")
             .valid(Valid::AtLeast(-1))
             .aliases(&[same("log.remote.copy.lag.bytes")]);
-        /// A closed segment is copied to the bucket when its last record is this old, or sooner by
-        /// `remote.copy.lag.bytes`; 0 is at once, `-1` follows `local.retention.ms`.
+        /// A closed segment is uploaded once its last record is this old, or earlier if
+        /// `remote.copy.lag.bytes` is reached; 0 means immediately, `-1` uses `local.retention.ms`.
         remote_copy_lag_ms: i64 = row("remote.copy.lag.ms", Kind::Long, "0")
             .valid(Valid::AtLeast(-1))
             .aliases(&[same("log.remote.copy.lag.ms")]);
-        /// Stops copying segments to the bucket; what is there stays readable.
+        /// Stops uploading segments. Segments already in the bucket stay readable.
         remote_log_copy_disable: bool = row("remote.log.copy.disable", Kind::Boolean, "false");
-        /// Whether what only the bucket has is removed once `remote.storage.enable` is switched off; else it stays readable.
+        /// Whether remote data is deleted when `remote.storage.enable` is turned off. Otherwise it
+        /// stays readable.
         remote_log_delete_on_disable: bool =
             row("remote.log.delete.on.disable", Kind::Boolean, "false");
-        /// Whether closed segments are copied to the bucket, `klamm.tier.bucket`, so that local disks need not keep them
-        /// (`local.retention.ms`, `local.retention.bytes`).
+        /// Enables tiered storage: closed segments are uploaded to `klamm.tier.bucket`, and local
+        /// copies expire by `local.retention.ms` and `local.retention.bytes`.
         remote_storage_enable: bool = row("remote.storage.enable", Kind::Boolean, "false")
             .aliases(&[same("klamm.remote.storage.enable")]);
         /// The size of a partition above which its oldest segments are dropped; a negative value means no limit.
         retention_bytes: i64 = row("retention.bytes", Kind::Long, "-1")
             .aliases(&[same("log.retention.bytes")]);
-        /// How long a record is kept before its segment may be dropped; `-1` is for ever.
+        /// How long a record is kept before its segment may be deleted; `-1` means no limit.
         retention_ms: i64 = row("retention.ms", Kind::Long, "604800000")
             .valid(Valid::AtLeast(-1))
             .aliases(&[
@@ -177,7 +181,7 @@ settings! {
                 Alias { key: "log.retention.minutes", scale: MINUTE_MS },
                 Alias { key: "log.retention.hours", scale: HOUR_MS },
             ]);
-        /// A segment is closed, and a new one begun, before it grows beyond this size.
+        /// The maximum size of a segment before a new one is rolled.
         segment_bytes: i32 = row("segment.bytes", Kind::Int, "1073741824")
             .valid(Valid::AtLeast(1 << 20))
             .aliases(&[same("log.segment.bytes")]);
@@ -185,34 +189,36 @@ settings! {
         segment_index_bytes: i32 = row("segment.index.bytes", Kind::Int, "10485760")
             .valid(Valid::AtLeast(4))
             .aliases(&[same("log.index.size.max.bytes")]);
-        /// Up to this much is taken off `segment.ms`, by chance, so that partitions do not all roll at
-        /// once.
+        /// The maximum random jitter subtracted from `segment.ms`, so that partitions do not all
+        /// roll at once.
         segment_jitter_ms: i64 = row("segment.jitter.ms", Kind::Long, "0")
             .valid(Valid::AtLeast(0))
             .aliases(&[
                 same("log.roll.jitter.ms"),
                 Alias { key: "log.roll.jitter.hours", scale: HOUR_MS },
             ]);
-        /// A segment is closed when it is this old, however small, so that retention can drop it.
+        /// The age at which a segment is rolled even if it is not full, so that retention can
+        /// delete it.
         segment_ms: i64 = row("segment.ms", Kind::Long, "604800000")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("log.roll.ms"), Alias { key: "log.roll.hours", scale: HOUR_MS }]);
-        /// Whether a replica that was not in sync may lead when no other is left, which loses records.
+        /// Whether an out-of-sync replica may become leader as a last resort, which can lose
+        /// records.
         unclean_leader_election_enable: bool =
             row("unclean.leader.election.enable", Kind::Boolean, "false")
                 .aliases(&[same("unclean.leader.election.enable")])
-                .inert("only a person decides that: `klamm topic elect-leaders --unclean`");
+                .inert("unclean elections are manual: `klamm topic elect-leaders --unclean`");
     }
 }
 
 /// Topic settings that nothing reads yet.
 pub const KNOWN: &[Setting] = &[
     row("errors.deadletterqueue.group.enable", Kind::Boolean, "false")
-        .inert("acts when share groups arrive")
-        .doc("Whether share groups may use this topic for records that they gave up on."),
+        .inert("share groups are not supported yet")
+        .doc("Whether share groups may use this topic as a dead-letter queue."),
     row("message.downconversion.enable", Kind::Boolean, "true")
-        .inert("clients that need older record formats are not served, as in Kafka 4")
-        .doc("Kept so that tools which still send it are not refused."),
+        .inert("older record formats are not supported, as in Kafka 4")
+        .doc("Accepted for compatibility with tools that still send it."),
 ];
 
 impl TopicConfig {
@@ -237,8 +243,8 @@ impl TopicConfig {
             return conflict(
                 "remote.storage.enable",
                 "true".to_owned(),
-                "brokers that know no bucket".to_owned(),
-                "name one in klamm.tier.bucket",
+                "brokers that have no bucket configured".to_owned(),
+                "set klamm.tier.bucket",
             );
         }
         for (name, whole, local) in [
@@ -251,7 +257,7 @@ impl TopicConfig {
                     &format!("local.{name}"),
                     local.to_string(),
                     format!("{name} = {whole}"),
-                    "no more can stay on local disk than there is",
+                    "local retention must not exceed total retention",
                 );
             }
         }

@@ -44,12 +44,14 @@ fn bad_values_say_what_is_expected() {
         (
             "compression.gzip.level",
             "0",
-            "invalid value for compression.gzip.level: \"0\", expected a whole number of 32 bits from 1 to 9, or -1",
+            "invalid value for compression.gzip.level: \"0\", expected a 32-bit integer from 1 to \
+             9, or -1",
         ),
         (
             "leader.replication.throttled.replicas",
             "0:1,*",
-            "invalid value for leader.replication.throttled.replicas: \"0:1,*\", expected partition:broker, more of them divided by commas, or *",
+            "invalid value for leader.replication.throttled.replicas: \"0:1,*\", expected a \
+             comma-separated list of partition:broker, or *",
         ),
         (
             "compression.type",
@@ -64,28 +66,30 @@ fn bad_values_say_what_is_expected() {
         (
             "min.insync.replicas",
             "0",
-            "invalid value for min.insync.replicas: \"0\", expected a whole number of 32 bits, at least 1",
+            "invalid value for min.insync.replicas: \"0\", expected a 32-bit integer, at least 1",
         ),
         ("preallocate", "yes", "invalid value for preallocate: \"yes\", expected true or false"),
         (
             "retention.ms",
             "-2",
-            "invalid value for retention.ms: \"-2\", expected a whole number of 64 bits, at least -1",
+            "invalid value for retention.ms: \"-2\", expected a 64-bit integer, at least -1",
         ),
         (
             "retention.ms",
             "1h",
-            "invalid value for retention.ms: \"1h\", expected a whole number of 64 bits, at least -1",
+            "invalid value for retention.ms: \"1h\", expected a 64-bit integer, at least -1",
         ),
         (
             "segment.bytes",
             "1048575",
-            "invalid value for segment.bytes: \"1048575\", expected a whole number of 32 bits, at least 1048576",
+            "invalid value for segment.bytes: \"1048575\", expected a 32-bit integer, at least \
+             1048576",
         ),
         (
             "segment.bytes",
             "2147483648",
-            "invalid value for segment.bytes: \"2147483648\", expected a whole number of 32 bits, at least 1048576",
+            "invalid value for segment.bytes: \"2147483648\", expected a 32-bit integer, at least \
+             1048576",
         ),
         (
             "retention.msec",
@@ -106,8 +110,8 @@ fn settings_that_contradict_each_other_are_refused() {
     ]);
     assert_eq!(
         validate_topic_config(&config).unwrap_err().to_string(),
-        "min.compaction.lag.ms = 10 does not go with max.compaction.lag.ms = 5; \
-         hint: the minimum must not exceed the maximum"
+        "min.compaction.lag.ms = 10 conflicts with max.compaction.lag.ms = 5; hint: the minimum \
+         must not exceed the maximum"
     );
 }
 

@@ -419,7 +419,7 @@ mod tests {
             (
                 &[("segment.ms", Op::Set, Some("0"))],
                 expect![[
-                    r#""t" invalid value for segment.ms: "0", expected a whole number of 64 bits, at least 1 {}"#
+                    r#""t" invalid value for segment.ms: "0", expected a 64-bit integer, at least 1 {}"#
                 ]],
             ),
             (&[("nonsense", Op::Delete, None)], expect![[r#""t" ok {}"#]]),
@@ -477,7 +477,7 @@ mod tests {
             all(),
             &[("klamm.storage.limit.bytes", Op::Set, Some("9"))],
             &expect![[
-                r#""" klamm.storage.limit.bytes cannot be changed here; hint: it differs from broker to broker, or is read at the start only {"log.retention.ms": "9"}"#
+                r#""" klamm.storage.limit.bytes cannot be changed here; hint: it is a per-broker setting, or is only read at startup {"log.retention.ms": "9"}"#
             ]],
         );
         patch(
@@ -485,7 +485,7 @@ mod tests {
             one(),
             &[("num.partitions", Op::Set, Some("9"))],
             &expect![[
-                r#""1" num.partitions cannot be changed here; hint: it is read at the start only: set it in the file of --config {"klamm.storage.limit.bytes": "9"}"#
+                r#""1" num.partitions cannot be changed here; hint: it is only read at startup; set it in the --config file {"klamm.storage.limit.bytes": "9"}"#
             ]],
         );
         patch(

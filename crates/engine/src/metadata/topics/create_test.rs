@@ -113,7 +113,7 @@ fn each_mistake_is_answered_for_its_topic_alone() {
         huge: 2147483647 partitions exceed the limit of 10000; hint: split them across several requests
         null: null value for topic setting retention.ms
         unknown: unknown topic setting: num.partitions
-        bad: invalid value for retention.ms: "-2", expected a whole number of 64 bits, at least -1
+        bad: invalid value for retention.ms: "-2", expected a 64-bit integer, at least -1
         list: 1 × 1"#]],
     );
     let list = Resource::Topic("list".into());
