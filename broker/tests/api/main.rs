@@ -9,7 +9,7 @@ mod exchange;
 mod features;
 mod fetching;
 mod groups;
-mod kafka_parity;
+mod kafka;
 mod later_features;
 mod listeners;
 mod logs;

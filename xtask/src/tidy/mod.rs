@@ -6,6 +6,7 @@
 mod dependencies;
 mod handlers;
 mod layers;
+mod links;
 mod rooms;
 mod words;
 
@@ -35,7 +36,8 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Breach>); 5] = [
+    let rules: [(&str, Vec<Breach>); 6] = [
+        ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
         ("rooms", rooms::check(&sources)),
         ("handlers", handlers::check(&sources)),

@@ -172,7 +172,7 @@ impl System for Klamm {
         if !reads_disk(simulation.seed()) {
             return false;
         }
-        // A broker refuses to start with corrupt metadata. `broker/tests/quorum/corruption.rs` covers those files.
+        // A broker refuses to start with corrupt metadata. `broker/tests/quorum/disks/` covers those files.
         let is_repaired = |path: &Path| !path.starts_with("/data/__cluster_metadata");
         let disk = simulation.disk(host);
         let mut files = disk.files();

@@ -86,10 +86,7 @@ impl Suite {
 
     /// Writes librdkafka's configuration, and the scripts of Kafka's distribution that it calls.
     pub(crate) fn prepare(&self, kafka: &Kafka, dir: &Path) -> Result<()> {
-        fs::write(
-            dir.join("test.conf"),
-            "bootstrap.servers=localhost:9092\nbroker.address.family=v4\n",
-        )?;
+        fs::write(dir.join("test.conf"), "bootstrap.servers=localhost:9092\n")?;
         fs::create_dir(dir.join("bin"))?;
         for (name, class) in [
             ("topics", "org.apache.kafka.tools.TopicCommand"),

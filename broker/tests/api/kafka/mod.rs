@@ -1,0 +1,4 @@
+//! Compatibility with Apache Kafka.
+
+mod api_table;
+mod parity;

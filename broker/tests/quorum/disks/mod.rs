@@ -1,0 +1,3 @@
+//! Faults of a stopped broker's disk.
+
+mod corruption;
