@@ -177,7 +177,8 @@ async fn agree_on_history(
             "the sender did not confirm the quorum recovery in the request",
         ));
     }
-    match relation {
+    // Another message may have made this node adopt that history while it waited for the confirmation.
+    match core.histories.own().relation_of(theirs) {
         Relation::Same => Ok(()),
         Relation::Newer if core.log.is_empty() => {
             let adopted = core.histories.adopt(theirs).await;

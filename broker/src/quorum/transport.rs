@@ -199,7 +199,10 @@ impl Peer {
         match answer.error_code {
             0 => Ok(A::from_bytes(answer.body)?),
             code if code == OUTDATED.number() => {
-                histories.is_over_by(self.target);
+                // The answer is about the history that this node had when it asked.
+                if histories.own() == history {
+                    histories.is_over_by(self.target);
+                }
                 Err(AskError::Outdated)
             }
             _ => Err(AskError::Refused(answer.error_message.unwrap_or_default())),
