@@ -80,8 +80,8 @@ async fn look_through(
                 tiers.repairs.request(id, *stored);
                 tracing::error!(
                     partition = %partition.borrow().name(), from = stored.base, to = stored.end, damage,
-                    "a segment in the bucket is damaged; hint: restore it from an object version \
-                     or a backup of the bucket"
+                    "a segment in the bucket is damaged; it is uploaded again if this disk still \
+                     has it; hint: otherwise restore it from an object version or a backup"
                 );
             }
             let pause = Duration::from_secs(stored.log_bytes / RATE);

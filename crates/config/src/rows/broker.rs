@@ -333,7 +333,7 @@ settings! {
                 .valid(Valid::AtLeast(1))
                 .cluster_wide();
         /// The period over which every remote segment is read once to detect corruption; -1
-        /// disables verification.
+/// disables verification, including the read-back of each upload.
         tier_verify_interval_ms: i64 =
             row("klamm.tier.verify.interval.ms", Kind::Long, "2592000000").valid(Valid::AtLeast(-1));
         /// Whether a new cluster is restored from the bucket. `true` restores the cluster id,
@@ -346,7 +346,7 @@ settings! {
         /// The `lifeId` of the bucket's previous owner, from the `owner` object. Setting it
         /// confirms that none of that cluster's brokers will run again. Required by
         /// `klamm.tier.restore=true` if the object store ignores conditional writes, because the
-        /// previous cluster could not detect the takeover.
+        /// previous cluster could not detect the takeover, and if the store rejects every `If-Match`.
         tier_takeover: Option<String> = unset("klamm.tier.takeover", Kind::String);
 
         /// The number of threads that serve partitions and connections; 0 means one per two cores.
@@ -354,7 +354,8 @@ settings! {
         /// The memory budget shared by requests, responses, caches, queues and group member
         /// metadata; 0 means half of the cgroup memory limit, up to 512 MiB.
         memory_bytes: i64 = row("klamm.memory.bytes", Kind::Long, "0").valid(Valid::AtLeast(0));
-        /// How much of each shard's newest data is served from memory.
+        /// The memory for caching the newest records, divided among the shards. If
+/// `klamm.memory.bytes` is below 512 MiB, the cache takes at most an eighth of it.
         tail_cache_bytes: i64 =
             row("klamm.tail.cache.bytes", Kind::Long, "67108864").valid(Valid::AtLeast(0));
         /// The maximum time before a written record is flushed to disk.

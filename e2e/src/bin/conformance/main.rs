@@ -166,7 +166,11 @@ fn report(suite: &str, outcomes: &[(String, Outcome)]) -> usize {
     let with = |wanted: Outcome| outcomes.iter().filter(move |(_, it)| *it == wanted);
     let mut unexpected = 0;
     for (test, _) in with(Outcome::Failed) {
-        let reason = EXPECTED.lines().find_map(|line| line.strip_prefix(test)?.strip_prefix(' '));
+        let matches = |name: &str| {
+            name == test || name.strip_suffix('*').is_some_and(|it| test.starts_with(it))
+        };
+        let mut rows = EXPECTED.lines().filter_map(|line| line.split_once(' '));
+        let reason = rows.find_map(|(name, reason)| matches(name).then_some(reason));
         unexpected += usize::from(reason.is_none());
         println!("failed: {test}: {}", reason.unwrap_or("UNEXPECTED"));
     }
