@@ -18,7 +18,7 @@ use crate::rules;
 use crate::template::Template;
 use crate::tiering::{Bootstrap, FromBucketMode, TieredStorage};
 
-/// What a person declares of a Cluster.
+/// Desired state of a Cluster.
 #[derive(Clone, Debug, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "klamm.io",
@@ -29,7 +29,7 @@ use crate::tiering::{Bootstrap, FromBucketMode, TieredStorage};
     category = "klamm",
     status = "ClusterStatus",
     derive = "PartialEq",
-    doc = "Brokers that serve the Kafka protocol, their storage and their settings.",
+    doc = "A cluster of Kafka-compatible brokers, with their storage and configuration.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -46,62 +46,65 @@ use crate::tiering::{Bootstrap, FromBucketMode, TieredStorage};
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::cluster_spec)]
 pub struct ClusterSpec {
-    /// How many brokers run. With `nodePools` it is left out.
+    /// Number of brokers. Must be omitted if `nodePools` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub replicas: Option<i32>,
-    /// Brokers of several makes, instead of `replicas`: each pool has its own number, roles and pods.
+    /// Groups of nodes, each with its own size, roles and pod template. Replaces `replicas`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub node_pools: Vec<NodePool>,
-    /// Which ordinals the brokers' pods have, and so which ids. Left out: they begin with 0. With `nodePools` each pool
-    /// has its own.
+    /// Numbering of the broker pods, which determines their node ids. Starts at 0 by default. With
+    /// `nodePools`, set it in each pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordinals: Option<Ordinals>,
-    /// The disk of each broker.
+    /// Persistent storage for each broker.
     pub storage: Storage,
-    /// Where old segments of topics go that are `tiered`, so that the brokers' disks need not keep them. Once it is there,
-    /// it stays.
+    /// Object storage for the closed segments of tiered topics. Cannot be removed once set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiered_storage: Option<TieredStorage>,
-    /// What a new Cluster begins with. It never changes. Left out: it is empty.
+    /// Initial data of a new Cluster. Immutable, except for `takeover`. By default the Cluster
+    /// starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
-    /// Where clients connect. Left out: one listener `client` on port 9092, inside of Kubernetes.
+    /// Client listeners. Defaults to one `Internal` listener named `client` on port 9092.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<Listener>,
-    /// Broker settings by Kafka's names, for example `log.retention.hours`. Values are strings.
+    /// Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<256>")]
     pub config: BTreeMap<String, String>,
-    /// Where brokers stand, so that a partition's replicas do not stand together. Left out: nobody knows.
+    /// Rack awareness, which spreads a partition's replicas across zones or regions. Disabled by
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<Rack>,
-    /// What the cluster bears of evictions and lost nodes.
+    /// Handling of pod evictions and lost nodes.
     #[serde(default)]
     pub disruption: Disruption,
-    /// In which namespaces Topics and ConsumerGroups may name this Cluster.
+    /// Namespaces whose Topics and ConsumerGroups may reference this Cluster.
     #[serde(default)]
     pub allowed_namespaces: AllowedNamespaces,
-    /// The container image of the brokers. Left out: the operator's own when the Cluster was made; a newer operator
-    /// changes nothing and says `UpgradeAvailable`.
+    /// Container image of the brokers. Defaults to the operator's image at the time the Cluster was
+    /// created. Upgrading the operator does not change it, but sets the `UpgradeAvailable`
+    /// condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// How an upgrade of the brokers ends.
+    /// Controls when a broker upgrade is finalized.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<Upgrade>,
-    /// What the brokers' pods have besides.
+    /// Pod template overrides for the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<Template>,
-    /// While true, no broker runs. Volumes stay, with all that is on them.
+    /// If true, all brokers are stopped. Their volumes and data are kept.
     #[serde(default)]
     pub hibernated: bool,
-    /// While true, nothing is changed; the status is still written.
+    /// If true, the operator makes no changes but still updates the status.
     #[serde(default)]
     pub paused: bool,
-    /// While true, the API server refuses to delete the Cluster (a policy of the chart `klamm-crds`).
+    /// If true, the API server rejects deletion of the Cluster. Enforced by an admission policy in
+    /// the `klamm-crds` chart.
     #[serde(default)]
     pub deletion_protection: bool,
 }
@@ -110,17 +113,18 @@ pub struct ClusterSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// How much a broker may store, for example `10Gi`. It can grow, never shrink.
+    /// Storage size per broker, for example `10Gi`. Can be increased but not decreased.
     pub size: Quantity,
-    /// The StorageClass of the volumes. It never changes. Left out: the default class.
+    /// StorageClass of the volumes. Immutable. If omitted, the default StorageClass is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// What happens to the volumes, and the records on them, when the Cluster is deleted.
+    /// What happens to the volumes when the Cluster is deleted. `Retain` keeps them for reuse by a
+    /// Cluster with the same name and namespace. `Delete` deletes them and their data.
     #[serde(default)]
     pub on_delete: VolumePolicy,
-    /// What happens to the volume of a broker that is taken away because fewer are declared. It holds nothing that is not
-    /// elsewhere.
+    /// What happens to a broker's volume after a scale-down has moved its replicas to other
+    /// brokers. `Retain` keeps the volume. `Delete` deletes it.
     #[serde(default = "delete")]
     pub on_scale_down: VolumePolicy,
 }
@@ -139,26 +143,29 @@ pub enum VolumePolicy {
     Delete,
 }
 
-/// Brokers of one make.
+/// A group of identically configured nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodePool {
-    /// The pool's name; pods are called CLUSTER-POOL-N. It never changes.
+    /// Name of the pool. Its pods are named CLUSTER-POOL-N. Immutable.
     #[schemars(length(min = 1, max = 15), regex(pattern = r"^[a-z]([a-z0-9-]*[a-z0-9])?$"))]
     pub name: String,
-    /// How many brokers of this make run.
+    /// Number of nodes in the pool.
     #[schemars(range(min = 1, max = 100))]
     pub replicas: i32,
-    /// The id of the pool's first broker; the others' follow. Pools lie a hundred ids apart. It never changes.
+    /// Base node id: each node's id is this plus its pod ordinal. Must differ by at least 100
+    /// between pools. Immutable.
     #[schemars(range(min = 0, max = 10_000))]
     pub first_id: i32,
-    /// Which ordinals the pool's pods have; ids are counted on from `firstId`. Left out: they begin with 0.
+    /// Numbering of the pool's pods. Starts at 0 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ordinals: Option<Ordinals>,
-    /// What these nodes are. It never changes.
+    /// Roles of the nodes. `Combined`: brokers, the first of which may also vote in the metadata
+    /// quorum. `Broker`: brokers that never vote. `Controller`: voters that hold no partitions.
+    /// Immutable.
     #[serde(default)]
     pub roles: PoolRoles,
-    /// What their pods have besides. Left out: the Cluster's `template`.
+    /// Pod template overrides for the pool. Defaults to the Cluster's `template`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<Template>,
 }
@@ -167,8 +174,9 @@ pub struct NodePool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Ordinals {
-    /// The first one. One more and `replicas` one less takes the first broker away; with as many `replicas` as before,
-    /// a new last one comes in its place.
+    /// First pod ordinal, as in a StatefulSet. To remove the first broker, increase it by one and
+    /// decrease `replicas` by one. If `replicas` is unchanged, a new broker is added at the end to
+    /// replace it.
     #[schemars(range(min = 0, max = 10_000))]
     pub start: i32,
 }
@@ -211,25 +219,27 @@ pub enum PoolRoles {
     Controller,
 }
 
-/// Where clients connect.
+/// A client listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Listener {
-    /// Its name; some that Klamm needs itself are taken.
+    /// Name of the listener. Reserved names: bootstrap, brokers, connection, controller, forward,
+    /// http and internal.
     #[schemars(length(min = 1, max = 15), regex(pattern = r"^[a-z][a-z0-9]*$"))]
     pub name: String,
-    /// The port on which brokers listen, and that of the bootstrap Service. 9090, 9091 and 9644 are taken.
+    /// Port of the brokers and the bootstrap Service. 9090, 9091 and 9644 are reserved.
     #[schemars(range(min = 1024, max = 65_535))]
     pub port: i32,
-    /// From where it can be reached.
+    /// How the listener is exposed. `Internal`: inside Kubernetes only. `NodePort`: on node ports.
+    /// `LoadBalancer`: through one load balancer per broker.
     #[serde(default, rename = "type")]
     pub type_: ListenerType,
-    /// The host that clients outside are told, with `{id}` for the broker's id. Left out: what Kubernetes says of the
-    /// node or of the load balancer.
+    /// Host advertised to external clients; `{id}` is replaced by the broker id. Defaults to the
+    /// address of the node or load balancer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub advertised_host: Option<String>,
-    /// Annotations of the listener's Services, for the load balancer's maker.
+    /// Annotations for the listener's Services, for example to configure load balancers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<32>")]
     pub annotations: BTreeMap<String, String>,
@@ -251,7 +261,8 @@ pub enum ListenerType {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rack {
-    /// The label of the nodes that becomes each broker's `broker.rack`. Kubernetes 1.35 or later tells it to pods.
+    /// Node label used as each broker's `broker.rack`: the node's zone or its region. Requires
+    /// Kubernetes 1.35 or later.
     #[serde(default)]
     pub topology_key: TopologyKey,
 }
@@ -282,11 +293,11 @@ impl TopologyKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Disruption {
-    /// Whether a PodDisruptionBudget keeps evictions to one broker at a time.
+    /// Whether to create a PodDisruptionBudget that limits evictions to one broker at a time.
     #[serde(default = "yes")]
     pub pdb: bool,
-    /// How long a broker waits for a machine that does not answer, before it gets a new volume on another one. Only where
-    /// its volume is a part of that machine, and others have all that was on it.
+    /// How long to wait for an unreachable node before its broker gets a new volume on another
+    /// node. Applies only to node-local volumes whose data is fully replicated on other brokers.
     #[serde(default = "node_loss_timeout")]
     pub node_loss_timeout: Span,
 }
@@ -305,8 +316,9 @@ fn node_loss_timeout() -> Span {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Upgrade {
-    /// How long all brokers run a new version before it is final. Until then the way back is the image of before; from
-    /// then on they may write what that cannot read. `Manual`: not before `klamm cluster finalize`.
+    /// How long all brokers must run a new version before it is finalized, or `Manual` to wait for
+    /// `klamm cluster finalize`. Until then you can roll back to the previous image. Afterwards,
+    /// brokers may write data that it cannot read.
     #[serde(default = "finalize_after")]
     pub finalize_after: SpanOrManual,
 }
@@ -320,10 +332,11 @@ fn finalize_after() -> SpanOrManual {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AllowedNamespaces {
-    /// Which.
+    /// `Same`: only the Cluster's namespace. `All`: every namespace. `Names`: the Cluster's
+    /// namespace and those in `names`.
     #[serde(default)]
     pub from: NamespacesFrom,
-    /// Their names, with `from: Names`. The Cluster's own is always among them.
+    /// Namespaces allowed with `from: Names`. The Cluster's own is always allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub names: Vec<String>,
@@ -400,40 +413,40 @@ impl ClusterSpec {
     }
 }
 
-/// What Klamm says of a Cluster.
+/// Observed state of a Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct ClusterStatus {
-    /// The generation of the spec that this status is about.
+    /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The cluster's id. Once it is here, brokers with empty disks form no other cluster.
+    /// The cluster id. Once it is set, brokers with empty disks do not form a new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub cluster_id: Option<String>,
-    /// How many brokers exist.
+    /// Number of brokers.
     #[serde(default)]
     pub replicas: i32,
-    /// How many brokers serve.
+    /// Number of ready brokers.
     #[serde(default)]
     pub ready_replicas: i32,
-    /// The labels of the brokers' pods, as a selector; for the scale subresource.
+    /// Label selector of the broker pods, for the scale subresource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub selector: Option<String>,
-    /// An upgrade that is not final yet.
+    /// An upgrade that has not been finalized.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
-    /// Each broker.
+    /// Status of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
     pub brokers: Vec<BrokerStatus>,
-    /// Where clients connect.
+    /// Bootstrap addresses of each listener.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<ListenerStatus>,
-    /// Claims about the Cluster; see the table of reasons in the reference.
+    /// Current conditions of the Cluster. The resource reference lists their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -443,22 +456,24 @@ pub struct ClusterStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UpgradeStatus {
-    /// The feature level that is going to be final.
+    /// The feature level to be finalized.
     pub level: i32,
-    /// Since when all brokers have a version with that level, RFC 3339.
+    /// Time since which all brokers have supported this level (RFC 3339).
     #[schemars(length(max = 40), extend("format" = "date-time"))]
     pub since: String,
 }
 
-/// One broker.
+/// Status of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerStatus {
     /// The broker's node id.
     pub id: i32,
-    /// What it is doing.
+    /// `Ready`: serving clients. `Starting`: opening logs or registering. `Down`: not running.
+    /// `Leaving`: draining before removal. `Fenced`: kept stopped on request, with its pod and
+    /// volume in place.
     pub state: BrokerState,
-    /// Its pod, on Kubernetes.
+    /// Name of the broker's pod, on Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub pod: Option<String>,
@@ -479,7 +494,7 @@ pub enum BrokerState {
     Fenced,
 }
 
-/// Where clients connect.
+/// Addresses of a listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerStatus {
@@ -512,30 +527,37 @@ pub const STORAGE_PENDING: &str = "StoragePending";
 reasons! {
     /// Why a Cluster is, or is not, `Ready`.
     ClusterReason {
-        Available: "Every broker that was asked for serves.",
+        Available: "All requested brokers are ready.",
         Creating: "Brokers are starting.",
-        NotEnoughBrokers: "Fewer brokers run than were asked for, because this place cannot run more.",
-        Draining: "Brokers that are too many give away what they hold; then they are stopped.",
-        BrokerDown: "A broker does not run, or does not answer.",
-        QuorumLost: "The disks of a majority of the voters are gone; only a person can decide what to do.",
-        InvalidConfig: "The brokers refused a setting.",
-        InvalidSpec: "The spec breaks a rule, or asks for what cannot be done.",
-        Forbidden: "The operator lacks a right that it needs here.",
-        Rolling: "Brokers are restarted one after the other; the others serve meanwhile.",
-        ScaleDownRefused: "Fewer brokers are declared than hold records or a topic has replicas, or too few voters.",
-        NotYetRestarted: "Some brokers run with what was declared before; each is restarted when it can be missed.",
-        CannotBeMissed: "No broker can be taken away now without harm, or somebody else has taken one.",
-        NotYetGrown: "Volumes are smaller than declared, and cannot grow or have not yet.",
-        NewerImage: "The operator comes with another image than the brokers run; they go on with theirs.",
-        Soaking: "All brokers run a new version that is not final yet: the way back is open.",
-        Fenced: "A broker is kept stopped, as somebody asked; the others serve.",
+        NotEnoughBrokers: "Fewer brokers are running than requested because the platform cannot \
+                           run more.",
+        Draining: "Brokers are being drained before a scale-down removes them.",
+        BrokerDown: "A broker is not running or not responding.",
+        QuorumLost: "A majority of the voters lost their disks. Manual recovery is required.",
+        InvalidConfig: "The brokers rejected a setting.",
+        InvalidSpec: "The spec is invalid or cannot be applied.",
+        Forbidden: "The operator lacks a required RBAC permission.",
+        Rolling: "A rolling restart is in progress.",
+        ScaleDownRefused: "Scaling down would leave too few brokers for the existing data or \
+                           replication factors, or too few voters.",
+        NotYetRestarted: "Some brokers still run the previous spec. Each restarts when it is safe.",
+        CannotBeMissed: "No broker can be stopped safely now, or another disruption is in \
+                         progress.",
+        NotYetGrown: "Volume expansion is pending or not supported.",
+        NewerImage: "The operator's default image differs from the brokers', which is left \
+                     unchanged.",
+        Soaking: "All brokers run a new version that is not finalized. Rollback is still possible.",
+        Fenced: "A broker is fenced (kept stopped) on request.",
         OutOfMemory: "A broker was killed because it ran out of memory. Used in a Warning Event.",
-        ForcedDelete: "A broker's pod was deleted while it ran: nobody was asked whether it could be missed.",
-        AcceptedRisk: "A broker is restarted although partitions need it: they have no replica to spare, so waiting would not help.",
-        BucketAnswers: "The bucket does what the brokers ask of it.",
-        BucketFails: "The bucket does not do what the brokers ask of it: old segments stay on their disks.",
-        NodeLost: "A machine does not answer, and its broker cannot run elsewhere before that is known to be over.",
-        Hibernated: "No broker runs, as declared; volumes stay.",
+        ForcedDelete: "A running broker's pod was force-deleted, bypassing the restart safety \
+                       check.",
+        AcceptedRisk: "A broker is restarted although this disrupts partitions. They have no \
+                       spare replica, so waiting would not help.",
+        BucketAnswers: "Requests to the bucket succeed.",
+        BucketFails: "Requests to the bucket fail, so segments stay on local disk.",
+        NodeLost: "A node is unreachable, and its broker cannot move until the node is confirmed \
+                   down.",
+        Hibernated: "All brokers are stopped by `spec.hibernated`. Volumes are kept.",
         Paused: "Reconciliation is paused.",
         Deleting: "The Cluster is being deleted.",
     }

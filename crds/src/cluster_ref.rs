@@ -11,7 +11,7 @@ pub struct ClusterRef {
     /// The Cluster's name.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// The Cluster's namespace; the resource's own if left out.
+    /// The Cluster's namespace. Defaults to the namespace of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,

@@ -33,24 +33,24 @@ impl From<bool> for ConditionStatus {
     }
 }
 
-/// One claim about a resource, with its reason.
+/// One aspect of the resource's current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// What is claimed, for example `Ready`.
+    /// Type of the condition, for example `Ready`.
     #[serde(rename = "type")]
     #[schemars(length(min = 1, max = 64))]
     pub type_: String,
-    /// Whether it holds.
+    /// Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined.
     pub status: ConditionStatus,
-    /// Why, as one word of the kind's closed set.
+    /// Machine-readable reason for the status.
     #[schemars(length(min = 1, max = 64))]
     pub reason: String,
-    /// Why, for a person, with the next step.
+    /// Human-readable details, with a hint if action is needed.
     #[serde(default)]
     #[schemars(length(max = 4096))]
     pub message: String,
-    /// The generation of the spec that this was said about.
+    /// The `metadata.generation` that this condition reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// When the status last changed, RFC 3339.

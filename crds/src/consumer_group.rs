@@ -12,7 +12,7 @@ use crate::conditions::{Condition, reasons};
 use crate::duration::Span;
 use crate::rules;
 
-/// What a person declares of a ConsumerGroup.
+/// Desired state of a ConsumerGroup.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema,
 )]
@@ -26,7 +26,7 @@ use crate::rules;
     category = "klamm",
     status = "ConsumerGroupStatus",
     derive = "PartialEq",
-    doc = "A window onto a consumer group, and a journal of offset resets.",
+    doc = "Reports the state and lag of a consumer group, and resets its offsets.",
     selectable = ".spec.clusterRef.name",
     printcolumn = r#"{"name":"Cluster","type":"string","jsonPath":".spec.clusterRef.name"}"#,
     printcolumn = r#"{"name":"State","type":"string","jsonPath":".status.state"}"#,
@@ -42,22 +42,23 @@ use crate::rules;
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::consumer_group_spec)]
 pub struct ConsumerGroupSpec {
-    /// The Cluster that the group lives in. It never changes.
+    /// The Cluster that the group belongs to. Immutable.
     pub cluster_ref: ClusterRef,
-    /// The group's id in Kafka, if it is not the resource's name. It never changes.
+    /// The Kafka group id. Defaults to the resource's name. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub group_id: Option<String>,
-    /// Moves the group's committed offsets, once per token.
+    /// Resets the group's committed offsets, once per token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset: Option<Reset>,
-    /// When the group's lag counts as unhealthy.
+    /// Thresholds for the `LagHealthy` condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<LagLimits>,
-    /// What happens to the group when this resource is deleted.
+    /// What happens when this resource is deleted. `Retain` keeps the group and its offsets.
+    /// `DeleteGroup` deletes them once the group has no members.
     #[serde(default)]
     pub deletion_policy: GroupDeletionPolicy,
-    /// While true, nothing is changed; the status is still written.
+    /// If true, the operator makes no changes but still updates the status.
     #[serde(default)]
     pub paused: bool,
 }
@@ -66,30 +67,33 @@ pub struct ConsumerGroupSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Reset {
-    /// Any text. A reset with a token that was never seen runs exactly once; changing anything else
-    /// here needs a new token.
+    /// An arbitrary string that identifies the reset. Each token runs exactly once. Changing any
+    /// other field of the reset requires a new token.
     #[schemars(length(min = 1, max = 64))]
     pub token: String,
-    /// Where to.
+    /// Target of the reset. Set exactly one field.
     pub to: ResetTo,
-    /// Which topics. Left out: all that the group has committed offsets for.
+    /// Topics to reset. Defaults to all topics for which the group has committed offsets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub topics: Vec<ResetTopic>,
-    /// What happens while the group has members.
+    /// What to do if the group has members. `Wait`: wait until they leave or `deadline` passes.
+    /// `Fail`: reject the reset. `Fence`: reset immediately, force the members to rejoin, and
+    /// reject their late commits.
     #[serde(default)]
     pub when_active: WhenActive,
-    /// Whether the group must exist. False creates committed offsets for a group that was never seen,
-    /// and then needs `topics`.
+    /// Whether the group must already exist. If false, offsets can be set for a new group, and
+    /// `topics` is required.
     #[serde(default = "yes")]
     pub must_exist: bool,
-    /// How long `whenActive: Wait` waits for the members to leave; `1h` if left out.
+    /// How long `whenActive: Wait` waits for the members to leave. Defaults to `1h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Span>,
-    /// Shows the plan in the status, and moves nothing.
+    /// If true, the plan is reported in the status and no offsets are changed.
     #[serde(default)]
     pub dry_run: bool,
-    /// What happens when the target lies outside of the log.
+    /// What to do if the target is out of range. `Clamp` uses the nearest valid offset. `Fail`
+    /// rejects the reset.
     #[serde(default)]
     pub out_of_range: OutOfRange,
 }
@@ -99,7 +103,7 @@ pub struct Reset {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("minProperties" = 1, "maxProperties" = 1))]
 pub struct ResetTo {
-    /// One end of each log.
+    /// `Earliest`: the oldest retained record. `Latest`: the end of the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// The first record at or after this time, RFC 3339, for example `2026-11-21T09:00:00Z`.
@@ -114,13 +118,14 @@ pub struct ResetTo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub offset: Option<i64>,
-    /// This many records further (or back, if negative) than committed.
+    /// Shifts the committed offsets by this number. Negative values rewind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shift_by: Option<i64>,
-    /// The first record not older than this, for example `2h`, counted from when the reset was seen.
+    /// The first record no older than this duration, for example `2h`, measured from when the
+    /// operator first saw the reset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ago: Option<Span>,
-    /// Back to where the group stood before the reset of this token (undo).
+    /// Token of an earlier reset to undo. Restores the offsets from before that reset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub snapshot: Option<String>,
@@ -135,14 +140,14 @@ pub enum Position {
     Latest,
 }
 
-/// A topic whose offsets are moved.
+/// A topic whose offsets are reset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ResetTopic {
     /// The topic's name in Kafka.
     #[schemars(length(min = 1, max = 249))]
     pub name: String,
-    /// Which partitions. Left out: all.
+    /// Partitions to reset. Defaults to all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1024), inner(range(min = 0)), extend("x-kubernetes-list-type" = "set"))]
     pub partitions: Vec<i32>,
@@ -174,16 +179,16 @@ pub enum OutOfRange {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LagLimits {
-    /// From this many records on, `LagHealthy` says `Warning`.
+    /// Lag in records at which `LagHealthy` has the reason `Warning`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub warn: Option<i64>,
-    /// From this many records on, `LagHealthy` is false.
+    /// Lag in records at which `LagHealthy` becomes false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub critical: Option<i64>,
-    /// A lag that is not zero and whose committed offsets do not move for this long is a stall; `10m`
-    /// if left out.
+    /// A group with lag counts as stalled if its committed offsets do not advance for this long.
+    /// Defaults to `10m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_after: Option<Span>,
 }
@@ -198,38 +203,40 @@ pub enum GroupDeletionPolicy {
     DeleteGroup,
 }
 
-/// What Klamm says of a ConsumerGroup.
+/// Observed state of a ConsumerGroup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct ConsumerGroupStatus {
-    /// The generation of the spec that this status is about.
+    /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The group's state, as Kafka names it, or `NotFound`.
+    /// `Empty`: no members. `PreparingRebalance`: members are joining. `CompletingRebalance`:
+    /// partitions are being assigned. `Stable`: members have their assignments. `Dead`: being
+    /// deleted. `NotFound`: the group does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<GroupState>,
-    /// The protocol type that the members gave, for example `consumer`.
+    /// Protocol type of the group, for example `consumer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub protocol: Option<String>,
-    /// How many members.
+    /// Number of members.
     #[serde(default)]
     pub members: i32,
     /// The broker that coordinates the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coordinator: Option<i32>,
-    /// How far the group is behind.
+    /// Consumer lag of the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<Lag>,
     /// The topics with the largest lag; at most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub topics: Vec<GroupTopic>,
-    /// The reset that was seen last.
+    /// The most recent offset reset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_reset: Option<LastReset>,
-    /// Claims about the group; see the table of reasons in the reference.
+    /// Current conditions of the group. The resource reference lists their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -258,20 +265,19 @@ pub enum GroupState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Lag {
-    /// Records to be read, summed over the partitions with a committed offset.
+    /// Lag in records, summed over the partitions with a committed offset.
     pub total: i64,
-    /// The largest of one partition.
+    /// The largest lag of any partition.
     pub max: i64,
-    /// The partition with the largest, as `topic-partition`.
+    /// The partition with the largest lag, as `topic-partition`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 264))]
     pub max_partition: Option<String>,
     /// Partitions of the group's topics without a committed offset.
     pub uncommitted: i64,
-    /// Which way it goes.
+    /// `Growing`: lag is increasing. `Draining`: lag is decreasing. `Flat`: lag is steady.
     pub trend: Trend,
-    /// When the oldest record that the group has not read was written, RFC 3339: how far it is behind in time. Known when
-    /// it has any to read.
+    /// Timestamp of the oldest unconsumed record (RFC 3339). Set only if the group has lag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), extend("format" = "date-time"))]
     pub behind_since: Option<String>,
@@ -300,11 +306,11 @@ pub struct GroupTopic {
     /// The topic's name in Kafka.
     #[schemars(length(max = 249))]
     pub name: String,
-    /// How many partitions it has.
+    /// Number of partitions.
     pub partitions: i32,
-    /// How many of them have a committed offset.
+    /// Number of partitions with a committed offset.
     pub committed_partitions: i32,
-    /// The lag of those, in records.
+    /// Lag in records of the partitions with a committed offset.
     pub lag: i64,
 }
 
@@ -315,23 +321,26 @@ pub struct LastReset {
     /// The reset's token.
     #[schemars(length(max = 64))]
     pub token: String,
-    /// How far it came.
+    /// `Pending`: waiting for members to leave. `Planned`: dry run finished. `Applying`: in
+    /// progress. `Complete`: applied and verified. `Rejected`: nothing changed; retry with a new
+    /// token. `Overwritten`: applied, but a member then committed its old offsets.
     pub phase: ResetPhase,
-    /// When it was first seen, RFC 3339. `ago` and `deadline` count from here.
+    /// When the operator first saw the reset (RFC 3339). `ago` and `deadline` are measured from
+    /// this time.
     #[schemars(length(max = 40), extend("format" = "date-time"))]
     pub started_at: String,
-    /// When it ended, RFC 3339.
+    /// When the reset finished (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), extend("format" = "date-time"))]
     pub finished_at: Option<String>,
-    /// Why it waits, or was refused.
+    /// Why the reset is pending or was rejected.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 4096))]
     pub message: String,
-    /// How many partitions it moves.
+    /// Number of partitions that the reset changes.
     #[serde(default)]
     pub partitions: i32,
-    /// What it moves; the first 64.
+    /// Offset changes for the first 64 partitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub plan: Vec<ResetMove>,
@@ -356,7 +365,7 @@ pub enum ResetPhase {
     Overwritten,
 }
 
-/// One partition's move.
+/// The offset change for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ResetMove {
@@ -365,11 +374,11 @@ pub struct ResetMove {
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// The committed offset before, if there was one.
+    /// The committed offset before the reset, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<i64>,
-    /// The committed offset after. Left out where only the journal knows of the reset: it keeps what was
-    /// before.
+    /// The committed offset after the reset. Omitted if the status was rebuilt from the broker's
+    /// reset journal, which stores only the previous offsets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<i64>,
 }
@@ -377,26 +386,26 @@ pub struct ResetMove {
 reasons! {
     /// Why a ConsumerGroup's conditions are what they are.
     GroupReason {
-        Observed: "The group is observed, and no reset is open.",
-        GroupNotFound: "The group does not exist. It will when its first member joins.",
+        Observed: "The group is being monitored, and no reset is in progress.",
+        GroupNotFound: "The group does not exist. It is created when its first member joins.",
         ClusterNotFound: "The Cluster does not exist.",
-        NamespaceNotAllowed: "The Cluster does not allow resources of this namespace to name it.",
-        ClusterNotReady: "The Cluster exists, and its brokers do not answer.",
-        ResetPending: "A reset waits for the members to leave.",
-        ResetApplying: "A reset is being carried out.",
-        ResetComplete: "The reset was done, and read back.",
-        ResetPlanned: "The reset was shown, not done.",
-        ResetRejected: "The reset was refused.",
-        ResetOverwritten: "The reset was done, and a member committed an old position again.",
+        NamespaceNotAllowed: "The Cluster does not allow references from this namespace.",
+        ClusterNotReady: "The Cluster's brokers are not responding.",
+        ResetPending: "A reset is waiting for the members to leave.",
+        ResetApplying: "A reset is being applied.",
+        ResetComplete: "The reset was applied and verified.",
+        ResetPlanned: "The reset was a dry run. No offsets were changed.",
+        ResetRejected: "The reset was rejected.",
+        ResetOverwritten: "The reset was applied, but a member then committed its old offsets.",
         HasMembers: "The group has members.",
         NoMembers: "The group has no members.",
         WithinLimits: "The lag is below its limits.",
         Warning: "The lag reached `lag.warn`.",
         Critical: "The lag reached `lag.critical`.",
-        NoProgress: "The committed offsets do not move, and there is something to read.",
+        NoProgress: "The group has lag, but its committed offsets are not advancing.",
         NotEmpty: "The group cannot be deleted while it has members.",
-        InvalidSpec: "The spec breaks a rule.",
-        StepFailed: "The brokers refused or failed a step; it is tried again.",
+        InvalidSpec: "The spec is invalid.",
+        StepFailed: "A request to the brokers failed and will be retried.",
         Paused: "Reconciliation is paused.",
         Deleting: "The resource is being deleted.",
     }

@@ -374,12 +374,12 @@ fn metadata(value: &Value) -> Vec<FieldError> {
     let text = |key: &str| metadata.get(key).map(|it| it.as_str().unwrap_or_default());
     match text("name") {
         None => errors.push(FieldError::new("metadata.name", "is required")),
-        Some(name) if !is_dns_name(name, 253, true) => errors.push(
-            FieldError::new("metadata.name", format!("is not valid: {name:?}")).hint(
-                "lower-case letters, digits, - and ., at most 253; a topic or group of another name \
-                 is given as spec.topicName or spec.groupId",
-            ),
-        ),
+        Some(name) if !is_dns_name(name, 253, true) => {
+            errors.push(FieldError::new("metadata.name", format!("is not valid: {name:?}")).hint(
+                "use at most 253 lower-case letters, digits, - and .; for other topic or group \
+                 names, set spec.topicName or spec.groupId",
+            ))
+        }
         Some(_) => {}
     }
     if let Some(namespace) = text("namespace")

@@ -10,7 +10,7 @@ pub struct Quantity(pub String);
 
 /// A text is not a [`Quantity`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not an amount of bytes; hint: a number and a unit, for example 10Gi or 500M")]
+#[error("{0:?} is not a valid size; hint: a number and a unit, for example 10Gi or 500M")]
 pub struct QuantityError(String);
 
 const PATTERN: &str = r"^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$";

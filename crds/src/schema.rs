@@ -135,7 +135,7 @@ fn fields(
                 errors.push(match nearest(key, known.keys().map(String::as_str)) {
                     Some(near) => error.hint(format!("did you mean {near}?")),
                     None => error.hint(format!(
-                        "known here: {}",
+                        "valid fields: {}",
                         known.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
                     )),
                 });
@@ -171,7 +171,7 @@ fn list(schema: &Map<String, Value>, items: &[Value], path: &str, errors: &mut V
             let what = identity(item);
             errors.push(FieldError::new(
                 item_path(path, at),
-                format!("is there twice: {}", what.trim_end()),
+                format!("duplicate entry: {}", what.trim_end()),
             ));
         }
     }
@@ -210,7 +210,7 @@ fn string(schema: &Map<String, Value>, text: &str, path: &str, errors: &mut Vec<
         && text.parse::<jiff::Timestamp>().is_err()
     {
         errors.push(
-            FieldError::new(path, format!("is not a time: {text:?}"))
+            FieldError::new(path, format!("is not a valid timestamp: {text:?}"))
                 .hint("RFC 3339, for example 2026-11-21T09:00:00Z"),
         );
     }
@@ -259,8 +259,8 @@ fn a(type_: &str) -> &'static str {
     match type_ {
         "object" => "fields",
         "array" => "a list",
-        "string" => "a text",
-        "integer" => "a whole number",
+        "string" => "a string",
+        "integer" => "an integer",
         "boolean" => "true or false",
         _ => "something else",
     }
@@ -273,7 +273,7 @@ fn describe(value: &Value) -> String {
         Value::Number(it) => format!("the number {it}"),
         Value::String(it) => {
             let short: String = it.chars().take(40).collect();
-            format!("the text {short:?}")
+            format!("the string {short:?}")
         }
         Value::Array(_) => "a list".to_owned(),
         Value::Object(_) => "fields".to_owned(),

@@ -14,38 +14,40 @@ use crate::rules;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Template {
-    /// Further labels. Those of Klamm win.
+    /// Additional pod labels. Klamm's own labels take precedence.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<64>")]
     pub labels: BTreeMap<String, String>,
-    /// Further annotations. Those of Klamm win.
+    /// Additional pod annotations. Klamm's own annotations take precedence.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<64>")]
     pub annotations: BTreeMap<String, String>,
-    /// CPU and memory. Left out: 250m and 512Mi are requested, and memory is limited to 2Gi.
+    /// Compute resources. Defaults to requests of 250m CPU and 512Mi memory, and a memory limit of
+    /// 2Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
     /// Labels of the nodes on which brokers may run.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<32>")]
     pub node_selector: BTreeMap<String, String>,
-    /// As in a pod. Left out: brokers prefer nodes without another broker of this Cluster.
+    /// Affinity rules, as in a Pod spec. By default, brokers prefer nodes without another broker of
+    /// this Cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "open_object")]
     pub affinity: Option<Value>,
-    /// As in a pod.
+    /// Tolerations, as in a Pod spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "open_list::<32>")]
     pub tolerations: Vec<Value>,
-    /// As in a pod.
+    /// Topology spread constraints, as in a Pod spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "open_list::<8>")]
     pub topology_spread_constraints: Vec<Value>,
-    /// As in a pod.
+    /// Name of the PriorityClass of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
-    /// Names of Secrets with which the image is pulled.
+    /// Names of image pull Secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)), extend("x-kubernetes-list-type" = "set"))]
     pub image_pull_secrets: Vec<String>,
@@ -76,11 +78,11 @@ impl Default for Template {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    /// What is set aside.
+    /// Resource requests.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<16>")]
     pub requests: BTreeMap<String, String>,
-    /// What may be used at most. Brokers size themselves by the memory.
+    /// Resource limits. Brokers size their buffers and caches from the memory limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<16>")]
     pub limits: BTreeMap<String, String>,

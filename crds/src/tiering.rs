@@ -12,34 +12,38 @@ use crate::quantity::Quantity;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TieredStorage {
-    /// Where old segments go: `s3://BUCKET/PREFIX`, or a folder that all brokers see, `file:///FOLDER`. No other Cluster
-    /// may have the same. It never changes.
+    /// Remote storage location: `s3://BUCKET/PREFIX`, or a directory shared by all brokers,
+    /// `file:///FOLDER`. Must be unique to this Cluster. Immutable.
     #[schemars(
         length(min = 1, max = 1024),
         regex(pattern = r"^(s3://[^/\s@:]+(/\S*)?|file:///\S*)$")
     )]
     pub bucket: String,
-    /// The region of the bucket. Left out: what the machine says; with `endpoint`, `us-east-1`.
+    /// Region of the bucket. Defaults to the instance's region, or to `us-east-1` if `endpoint` is
+    /// set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
-    /// The address of a store that is not Amazon's, for example `https://minio.storage.svc:9000`.
+    /// Endpoint of an S3-compatible object store, for example `https://minio.storage.svc:9000`.
+    /// Omit for Amazon S3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512), regex(pattern = r"^https?://\S+$"))]
     pub endpoint: Option<String>,
-    /// Whether the bucket's name stands in the path of requests instead of the host's name. Left out: it does with
-    /// `endpoint`.
+    /// Whether to use path-style instead of virtual-hosted-style requests. Defaults to true if
+    /// `endpoint` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_style: Option<bool>,
-    /// Who the brokers are to the store. Left out: what the machine's role, or the pods' environment, says.
+    /// Credentials for the object store. Set exactly one field. If omitted, they come from the
+    /// pod's environment or the node's instance role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<BucketCredentials>,
-    /// A ConfigMap in the Cluster's namespace whose `ca.crt` says who may vouch for the store. It may be changed at any
-    /// time. Left out: whom the image trusts.
+    /// A ConfigMap in the Cluster's namespace whose `ca.crt` holds the CA certificates to trust for
+    /// the object store. Its content can change without a restart. Defaults to the image's trust
+    /// store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_config_map: Option<String>,
-    /// Whether topics are tiered that do not say so themselves.
+    /// Whether tiering is enabled for topics that do not configure it.
     #[serde(default)]
     pub enabled_by_default: bool,
 }
@@ -65,12 +69,12 @@ impl TieredStorage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BucketCredentials {
-    /// A Secret in the Cluster's namespace with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. It may be changed at any
-    /// time: the next request has the new ones.
+    /// A Secret in the Cluster's namespace with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
+    /// The keys can be rotated without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// The ServiceAccount that the brokers' pods run as, to which the cloud has given a role.
+    /// A ServiceAccount for the broker pods that is bound to a cloud IAM role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
@@ -80,8 +84,8 @@ pub struct BucketCredentials {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// What another Cluster has in the bucket of `tieredStorage`: its topics and settings, and its records as far as
-    /// they were copied.
+    /// Restores another Cluster's topics, settings and uploaded records from the bucket in
+    /// `tieredStorage`.
     pub from_bucket: FromBucket,
 }
 
@@ -89,14 +93,17 @@ pub struct Bootstrap {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FromBucket {
-    /// Its id: the `clusterId` of its status, and of the object `owner` in the bucket.
+    /// Id of the source Cluster: its `status.clusterId`, also found in the bucket's `owner` object.
     #[schemars(length(min = 22, max = 22), regex(pattern = r"^[A-Za-z0-9_-]+$"))]
     pub cluster_id: String,
-    /// Whether this Cluster takes the place of the other one, or only shows what that has there.
+    /// `TakeOver`: this Cluster becomes the bucket's owner and restores committed offsets; the
+    /// source can no longer write to the bucket. `ReadOnly`: the source keeps the bucket and may
+    /// keep running; this Cluster follows it, rejects writes and never modifies the bucket.
     #[serde(default)]
     pub mode: FromBucketMode,
-    /// Only for a store that passes over the conditions of writes, and when the status asks for it: the `lifeId` of the
-    /// other Cluster. Whoever writes it here says that none of its brokers will ever run again.
+    /// The `lifeId` of the source Cluster. Setting it confirms that none of its brokers will run
+    /// again. Required only if the object store ignores conditional writes, in which case the
+    /// status gives the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 22, max = 22), regex(pattern = r"^[A-Za-z0-9_-]+$"))]
     pub takeover: Option<String>,
@@ -117,16 +124,16 @@ pub enum FromBucketMode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Tiering {
-    /// Whether old segments go to the bucket (`remote.storage.enable`). What is there is read as before, and kept as
-    /// `retention` says.
+    /// Whether closed segments are uploaded to the bucket (`remote.storage.enable`). They stay
+    /// readable and expire according to `retention`.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// How long records that are in the bucket stay on disk as well, for example `6h` (`local.retention.ms`). Left out: as
-    /// long as `retention` says.
+    /// How long uploaded records are also kept on local disk, for example `6h`
+    /// (`local.retention.ms`). Defaults to the topic's retention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_time: Option<Span>,
-    /// How much of each partition stays on disk, of what is in the bucket as well, for example `5Gi`
-    /// (`local.retention.bytes`).
+    /// Local size per partition above which uploaded segments are deleted from disk, for example
+    /// `5Gi` (`local.retention.bytes`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_bytes: Option<Quantity>,
 }

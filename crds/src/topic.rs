@@ -13,7 +13,7 @@ use crate::quantity::Quantity;
 use crate::rules;
 use crate::tiering::Tiering;
 
-/// What a person declares of a Topic.
+/// Desired state of a Topic.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema,
 )]
@@ -40,59 +40,66 @@ use crate::tiering::Tiering;
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::topic_spec)]
 pub struct TopicSpec {
-    /// The Cluster that the topic lives in. It never changes.
+    /// The Cluster that the topic belongs to. Immutable.
     pub cluster_ref: ClusterRef,
-    /// The topic's name in Kafka, if it is not the resource's name. It never changes.
+    /// The Kafka topic name. Defaults to the resource's name. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9._-]+$"))]
     pub topic_name: Option<String>,
-    /// How many partitions. It can grow, never shrink. Left out: the brokers' `num.partitions`.
+    /// Number of partitions. Can be increased but not decreased. Defaults to the brokers'
+    /// `num.partitions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100_000))]
     pub partitions: Option<i32>,
-    /// How many brokers hold each partition. Left out: the brokers' `default.replication.factor`.
+    /// Replication factor. Defaults to the brokers' `default.replication.factor`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 15))]
     pub replicas: Option<i32>,
-    /// How long, or how much of, the log is kept.
+    /// Retention limits by time and size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
-    /// Whether old segments go to the Cluster's bucket. Left out: what its `tieredStorage` says.
+    /// Tiered storage for this topic. Defaults to the Cluster's `tieredStorage.enabledByDefault`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tiering: Option<Tiering>,
     /// How many in-sync replicas `acks=all` needs (`min.insync.replicas`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 15))]
     pub min_in_sync_replicas: Option<i32>,
-    /// The largest record batch that is taken, for example `1Mi` (`max.message.bytes`).
+    /// Maximum size of a record batch, for example `1Mi` (`max.message.bytes`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_message_bytes: Option<Quantity>,
-    /// How record batches are compressed on the broker (`compression.type`).
+    /// Compression of stored batches (`compression.type`). `Producer` keeps the producer's codec.
+    /// `Uncompressed` stores them without compression. `Gzip`, `Snappy`, `Lz4` and `Zstd`
+    /// recompress with that codec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression: Option<Compression>,
-    /// When a record counts as acknowledged: held by the in-sync replicas, or on their disks
-    /// (`klamm.durability`). Left out: `Fsync` with one replica, `Replicated` otherwise.
+    /// When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
+    /// have it in memory. `Fsync`: after `min.insync.replicas` replicas have also flushed it to
+    /// disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
-    /// Topic settings by Kafka's names, for example `segment.bytes`. Values are strings. A setting that
-    /// has a field of its own may not be set in both places.
+    /// Topic settings by their Kafka names, for example `segment.bytes`. Values are strings. A
+    /// setting that has its own field must not be set in both places.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<128>")]
     pub config: BTreeMap<String, String>,
-    /// Settings that Klamm leaves as they are, whoever set them.
+    /// Names of settings that the operator never changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
     pub unmanaged_config: Vec<String>,
-    /// What happens to settings that are listed nowhere here.
+    /// How to treat topic settings that this resource does not list. `Merge` leaves them unchanged.
+    /// `Strict` resets them to their defaults.
     #[serde(default)]
     pub config_policy: ConfigPolicy,
-    /// What happens when the topic exists already.
+    /// What to do if the topic already exists. `Adopt` manages it and updates it to match the spec.
+    /// `Fail` leaves it unchanged and reports `Conflict`.
     #[serde(default)]
     pub existing: ExistingPolicy,
-    /// What happens to the topic, and its records, when this resource is deleted.
+    /// What happens when this resource is deleted. `Delete` deletes the topic and its records,
+    /// unless the Cluster no longer exists. `Retain` keeps the topic.
     #[serde(default)]
     pub deletion_policy: TopicDeletionPolicy,
-    /// While true, nothing is changed; the status is still written.
+    /// If true, the operator makes no changes but still updates the status.
     #[serde(default)]
     pub paused: bool,
 }
@@ -101,8 +108,8 @@ pub struct TopicSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// How long a record is kept, for example `7d` (`retention.ms`). For ever: leave it out and set
-    /// `retention.ms` to `"-1"` under `config`.
+    /// How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
+    /// this and set `retention.ms` to `"-1"` in `config`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Span>,
     /// How much of each partition is kept, for example `50Gi` (`retention.bytes`).
@@ -166,36 +173,37 @@ pub enum TopicDeletionPolicy {
     Retain,
 }
 
-/// What Klamm says of a Topic.
+/// Observed state of a Topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::without_null)]
 pub struct TopicStatus {
-    /// The generation of the spec that this status is about.
+    /// The `metadata.generation` that this status reflects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The id of the topic that belongs to this resource. A topic of the same name with another id is
-    /// not touched.
+    /// Id of the topic that this resource manages. A topic with the same name but a different id is
+    /// not modified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub topic_id: Option<String>,
-    /// With `existing: Fail`: there was no such topic, and this resource creates it. One that is there after a crash is
-    /// then its own.
+    /// With `existing: Fail`, true while the operator creates the topic, so that it recognizes the
+    /// topic as its own after a crash.
     #[serde(default, skip_serializing_if = "is_false")]
     pub creating: bool,
-    /// How many partitions there are.
+    /// Current number of partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<i32>,
-    /// How many brokers hold each partition.
+    /// Current replication factor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
-    /// How many partitions are being moved to have as many replicas as declared; left out if none is.
+    /// Number of partitions being reassigned to reach the requested replication factor. Omitted if
+    /// zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving_partitions: Option<i32>,
-    /// Changes from elsewhere that Klamm put right.
+    /// External changes that the operator reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drift: Option<Drift>,
-    /// Claims about the Topic; see the table of reasons in the reference.
+    /// Current conditions of the Topic. The resource reference lists their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -209,13 +217,13 @@ fn is_false(it: &bool) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Drift {
-    /// How often, since the resource was created.
+    /// Number of corrections since the resource was created.
     #[serde(default)]
     pub count: i64,
-    /// When last, RFC 3339.
+    /// Time of the last correction (RFC 3339).
     #[schemars(length(max = 40), extend("format" = "date-time"))]
     pub last_at: String,
-    /// Which settings, the last time; at most ten.
+    /// Settings reverted by the last correction; at most ten.
     #[serde(default)]
     #[schemars(length(max = 10), inner(length(max = 256)))]
     pub keys: Vec<String>,
@@ -228,23 +236,24 @@ pub const RECORDS_LOST: &str = "RecordsLost";
 reasons! {
     /// Why a Topic is, or is not, `Ready`.
     TopicReason {
-        Created: "The topic was created as declared.",
-        Adopted: "The topic existed; it is as declared now.",
-        InSync: "The topic is as declared.",
-        DriftCorrected: "Somebody changed the topic; it was put right.",
-        Syncing: "Steps are being carried out.",
+        Created: "The topic was created.",
+        Adopted: "An existing topic was adopted and now matches the spec.",
+        InSync: "The topic matches the spec.",
+        DriftCorrected: "An external change to the topic was reverted.",
+        Syncing: "Changes are being applied.",
         ClusterNotFound: "The Cluster does not exist.",
-        ClusterNotReady: "The Cluster exists, and its brokers do not answer.",
-        PartitionsLower: "Fewer partitions were asked for than there are.",
-        NotEnoughBrokers: "More replicas were asked for than there are brokers.",
-        MovingReplicas: "Partitions get the number of replicas that is declared; clients go on meanwhile.",
-        NamespaceNotAllowed: "The Cluster does not allow resources of this namespace to name it.",
-        InvalidConfig: "A setting is unknown, or its value is wrong.",
-        InvalidSpec: "The spec breaks a rule.",
-        Conflict: "Another resource, or `existing: Fail`, stands in the way.",
-        RecreatedExternally: "The topic was deleted and created again by somebody else.",
+        ClusterNotReady: "The Cluster's brokers are not responding.",
+        PartitionsLower: "The spec has fewer partitions than the topic.",
+        NotEnoughBrokers: "The replication factor exceeds the number of brokers.",
+        MovingReplicas: "The replication factor is being changed. The topic stays available.",
+        NamespaceNotAllowed: "The Cluster does not allow references from this namespace.",
+        InvalidConfig: "A setting is unknown or has an invalid value.",
+        InvalidSpec: "The spec is invalid.",
+        Conflict: "Another resource manages the topic, or it already exists and `existing` is \
+                   `Fail`.",
+        RecreatedExternally: "The topic was deleted and recreated outside the operator.",
         DeletedExternally: "A client deleted the topic, and it was created again without its records. Used in a Warning Event and in the `RecordsLost` condition.",
-        StepFailed: "The brokers refused or failed a step; it is tried again.",
+        StepFailed: "A request to the brokers failed and will be retried.",
         Paused: "Reconciliation is paused.",
         Deleting: "The resource is being deleted.",
     }

@@ -62,7 +62,7 @@ pub fn reference() -> String {
         "# Resources\n\n\
          Every field of `Cluster`, `Topic` and `ConsumerGroup` (`{API_VERSION}`). Generated from \
          `crds/src`;\nrefresh with `KLAMM_UPDATE=1 cargo test -p crds --test generated`.\n\n\
-         Amounts of bytes are texts such as `10Gi` or `500M`; spans of time are texts such as `7d` or \
+         Sizes are strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
          `1h30m`.\n"
     );
     let reasons = [
@@ -88,7 +88,7 @@ fn kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)]) {
         section(page, format_args!("\n### {} {part}\n\n", word("kind")));
         section(
             page,
-            format_args!("| Field | Type | Default | What it is |\n| --- | --- | --- | --- |\n"),
+            format_args!("| Field | Type | Default | Description |\n| --- | --- | --- | --- |\n"),
         );
         fields(page, &schema["properties"][part], "");
     }
@@ -138,14 +138,14 @@ fn type_of(field: &Map<String, Value>) -> String {
     }
     match field.get("type").and_then(Value::as_str).unwrap_or_default() {
         "integer" => match (number("minimum"), number("maximum")) {
-            (Some(min), Some(max)) => format!("whole number, {min} to {max}"),
-            (Some(min), None) => format!("whole number from {min}"),
-            (None, Some(max)) => format!("whole number up to {max}"),
-            (None, None) => "whole number".to_owned(),
+            (Some(min), Some(max)) => format!("integer, {min} to {max}"),
+            (Some(min), None) => format!("integer from {min}"),
+            (None, Some(max)) => format!("integer up to {max}"),
+            (None, None) => "integer".to_owned(),
         },
         "string" => match number("maxLength") {
-            Some(max) => format!("text up to {max}"),
-            None => "text".to_owned(),
+            Some(max) => format!("string up to {max}"),
+            None => "string".to_owned(),
         },
         "boolean" => "true or false".to_owned(),
         "array" => format!("list up to {}", number("maxItems").unwrap_or_default()),

@@ -67,7 +67,7 @@ fn an_unknown_field_names_the_nearest_one() {
     check(
         &topic("  bootstrapServers: here\n"),
         &expect![
-            "orders.yaml:8:3: Topic orders: spec.bootstrapServers: unknown field; hint: known here: clusterRef, compression, config, configPolicy, deletionPolicy, durability, existing, maxMessageBytes, minInSyncReplicas, partitions, paused, replicas, retention, tiering, topicName, unmanagedConfig"
+            "orders.yaml:8:3: Topic orders: spec.bootstrapServers: unknown field; hint: valid fields: clusterRef, compression, config, configPolicy, deletionPolicy, durability, existing, maxMessageBytes, minInSyncReplicas, partitions, paused, replicas, retention, tiering, topicName, unmanagedConfig"
         ],
     );
     check(
@@ -83,31 +83,31 @@ fn a_value_of_the_wrong_type_is_shown_with_its_place() {
     check(
         &topic("  partitions: twelve\n"),
         &expect![[
-            r#"orders.yaml:8:3: Topic orders: spec.partitions: expected a whole number, found the text "twelve""#
+            r#"orders.yaml:8:3: Topic orders: spec.partitions: expected an integer, found the string "twelve""#
         ]],
     );
     check(
         &topic("  partitions: \"12\"\n"),
         &expect![[
-            r#"orders.yaml:8:3: Topic orders: spec.partitions: expected a whole number, found the text "12"; hint: leave the quotes out: 12"#
+            r#"orders.yaml:8:3: Topic orders: spec.partitions: expected an integer, found the string "12"; hint: leave the quotes out: 12"#
         ]],
     );
     check(
         &topic("  config:\n    segment.bytes: 1048576\n"),
         &expect![[
-            r#"orders.yaml:9:5: Topic orders: spec.config["segment.bytes"]: expected a text, found the number 1048576; hint: put it in quotes: "1048576""#
+            r#"orders.yaml:9:5: Topic orders: spec.config["segment.bytes"]: expected a string, found the number 1048576; hint: put it in quotes: "1048576""#
         ]],
     );
     check(
         &topic("  retention: 7d\n"),
         &expect![[
-            r#"orders.yaml:8:3: Topic orders: spec.retention: expected fields, found the text "7d""#
+            r#"orders.yaml:8:3: Topic orders: spec.retention: expected fields, found the string "7d""#
         ]],
     );
     check(
         &topic("  config: {a: }\n"),
         &expect![
-            "orders.yaml:8:12: Topic orders: spec.config.a: expected a text, found nothing; hint: leave the field out, or give it a value"
+            "orders.yaml:8:12: Topic orders: spec.config.a: expected a string, found nothing; hint: leave the field out, or give it a value"
         ],
     );
 }
@@ -143,7 +143,7 @@ fn a_value_out_of_bounds_says_the_bounds() {
     check(
         &topic("  unmanagedConfig: [a, b, a]\n"),
         &expect![[
-            r#"orders.yaml:8:27: Topic orders: spec.unmanagedConfig[2]: is there twice: "a""#
+            r#"orders.yaml:8:27: Topic orders: spec.unmanagedConfig[2]: duplicate entry: "a""#
         ]],
     );
 }
@@ -235,7 +235,7 @@ fn metadata_is_checked_as_the_api_server_does() {
     check(
         &named("{name: Order_Service}"),
         &expect![[
-            r#"orders.yaml:3:12: ConsumerGroup Order_Service: metadata.name: is not valid: "Order_Service"; hint: lower-case letters, digits, - and ., at most 253; a topic or group of another name is given as spec.topicName or spec.groupId"#
+            r#"orders.yaml:3:12: ConsumerGroup Order_Service: metadata.name: is not valid: "Order_Service"; hint: use at most 253 lower-case letters, digits, - and .; for other topic or group names, set spec.topicName or spec.groupId"#
         ]],
     );
     check(

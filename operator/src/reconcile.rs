@@ -280,7 +280,7 @@ impl Reconciler {
         if resource.meta().deletion_timestamp.is_none()
             && let Err(error) = self.platform.hold(resource).await
         {
-            tracing::warn!(resource = %resource.key(), %error, "could not be held");
+            tracing::warn!(resource = %resource.key(), %error, "cannot update the finalizer");
             return Look::RETRY;
         }
         let seen = || match cluster::not_allowed(resource, all) {
@@ -461,7 +461,7 @@ impl Reconciler {
             }
             Err(error) => {
                 // Nothing is lost: the next pass comes to the same status and writes it.
-                tracing::warn!(resource = %resource.key(), %error, "could not write a status");
+                tracing::warn!(resource = %resource.key(), %error, "cannot update the status");
                 false
             }
         }

@@ -43,13 +43,13 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     Rule {
         field: ".storage.size",
         cel: "quantity(self.storage.size).isGreaterThan(quantity('0'))",
-        message: "must be more than nothing",
+        message: "must be greater than zero",
         holds: Holds::Always(|new| new.storage.size.bytes().is_ok_and(|bytes| bytes > 0)),
     },
     Rule {
         field: ".storage.size",
         cel: "quantity(self.storage.size).compareTo(quantity(oldSelf.storage.size)) >= 0",
-        message: "cannot shrink; hint: make a new Cluster and move the topics",
+        message: "cannot shrink; hint: create a new Cluster and move the topics",
         holds: Holds::OnUpdate(|new, old| {
             match (new.storage.size.bytes(), old.storage.size.bytes()) {
                 (Ok(new), Ok(old)) => new >= old,
@@ -64,8 +64,8 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', \
               'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', \
               'process.roles'].all(key, !(key in self.config))",
-        message: "holds a setting that follows from the Cluster itself (ids, roles, listeners, log \
-                  directories); hint: leave it out",
+        message: "contains a setting that the operator manages (ids, roles, listeners, log \
+                  directories); hint: remove it",
         holds: Holds::Always(|new| !OWNED_SETTINGS.iter().any(|key| new.config.contains_key(*key))),
     },
     Rule {
@@ -74,7 +74,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               'klamm.tier.credentials.dir', 'klamm.tier.endpoint', 'klamm.tier.path.style', \
               'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.takeover'] \
               .all(key, !(key in self.config))",
-        message: "says where old segments go; hint: tieredStorage does that",
+        message: "contains a tiered storage setting; hint: use tieredStorage instead",
         holds: Holds::Always(|new| {
             !BUCKET_SETTINGS.iter().any(|key| new.config.contains_key(*key))
         }),
@@ -83,8 +83,8 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".tieredStorage",
         cel: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && \
               self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)",
-        message: "keeps its bucket: what is there would be out of reach; hint: switch tiering off in each Topic, \
-                  or make a new Cluster",
+        message: "cannot be removed or change its bucket: tiered data would become unreadable; \
+                  hint: disable tiering in each Topic, or create a new Cluster",
         holds: Holds::OnUpdate(|new, old| match (&new.tiered_storage, &old.tiered_storage) {
             (Some(new), Some(old)) => new.bucket == old.bucket,
             (None, Some(_)) => false,
@@ -96,7 +96,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.tieredStorage) || !has(self.tieredStorage.credentials) || \
               has(self.tieredStorage.credentials.secretName) != \
               has(self.tieredStorage.credentials.serviceAccountName)",
-        message: "names a Secret or a ServiceAccount, one of the two",
+        message: "must set exactly one of secretName and serviceAccountName",
         holds: Holds::Always(|new| {
             let named = new.tiered_storage.as_ref().and_then(|it| it.credentials.as_ref());
             named.is_none_or(|it| it.secret_name.is_some() != it.service_account_name.is_some())
@@ -105,7 +105,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     Rule {
         field: ".bootstrap",
         cel: "!has(self.bootstrap) || has(self.tieredStorage)",
-        message: "needs the bucket that it is to begin with; hint: tieredStorage says which",
+        message: "requires a bucket to restore from; hint: set tieredStorage",
         holds: Holds::Always(|new| new.bootstrap.is_none() || new.tiered_storage.is_some()),
     },
     Rule {
@@ -116,7 +116,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               self.bootstrap.fromBucket.mode == 'ReadOnly') == \
               (has(oldSelf.bootstrap.fromBucket.mode) && \
               oldSelf.bootstrap.fromBucket.mode == 'ReadOnly')))",
-        message: "never changes, but for takeover: a Cluster begins once; hint: make a new Cluster",
+        message: "is immutable, except for takeover; hint: create a new Cluster",
         holds: Holds::OnUpdate(|new, old| {
             let begins = |spec: &ClusterSpec| {
                 let from = spec.bootstrap.as_ref().map(|it| &it.from_bucket);
@@ -130,7 +130,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) && \
               (!has(self.storage.storageClassName) || \
               self.storage.storageClassName == oldSelf.storage.storageClassName)",
-        message: "never changes: volumes stay in their class; hint: make a new Cluster",
+        message: "is immutable; hint: create a new Cluster",
         holds: Holds::OnUpdate(|new, old| {
             new.storage.storage_class_name == old.storage.storage_class_name
         }),
@@ -138,28 +138,28 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     Rule {
         field: ".replicas",
         cel: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0",
-        message: "stands beside nodePools, of which each says how many it has; hint: leave it out",
+        message: "cannot be combined with nodePools; hint: set replicas in each pool",
         holds: Holds::Always(|new| new.replicas.is_none() || new.node_pools.is_empty()),
     },
     Rule {
         field: ".ordinals",
         cel: "!has(self.ordinals) || !has(self.nodePools) || size(self.nodePools) == 0",
-        message: "stands beside nodePools, of which each has its own; hint: leave it out",
+        message: "cannot be combined with nodePools; hint: set ordinals in each pool",
         holds: Holds::Always(|new| new.ordinals.is_none() || new.node_pools.is_empty()),
     },
     Rule {
         field: ".nodePools",
         cel: "!has(self.nodePools) || self.nodePools.all(pool, !has(pool.ordinals) || \
               pool.ordinals.start + pool.replicas <= 100)",
-        message: "has one whose ids would reach those of another: ordinals.start and replicas come to more than 100; \
-                  hint: make a new pool",
+        message: "ordinals.start plus replicas must not exceed 100, or node ids could overlap \
+                  between pools; hint: create a new pool",
         holds: Holds::Always(|new| new.node_pools.iter().all(|pool| pool.pods().end <= 100)),
     },
     Rule {
         field: ".nodePools",
         cel: "(has(self.nodePools) && size(self.nodePools) > 0) == \
               (has(oldSelf.nodePools) && size(oldSelf.nodePools) > 0)",
-        message: "cannot come or go: its brokers would be other ones; hint: make a new Cluster",
+        message: "cannot be introduced or removed after creation; hint: create a new Cluster",
         holds: Holds::OnUpdate(|new, old| new.node_pools.is_empty() == old.node_pools.is_empty()),
     },
     Rule {
@@ -167,7 +167,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.nodePools) || self.nodePools.all(one, self.nodePools.all(other, \
               one.name == other.name || one.firstId + 100 <= other.firstId || \
               other.firstId + 100 <= one.firstId))",
-        message: "has two whose firstId lie less than 100 apart",
+        message: "firstId values must be at least 100 apart",
         holds: Holds::Always(|new| {
             let apart = |one: &NodePool, other: &NodePool| {
                 one.name == other.name || one.first_id.abs_diff(other.first_id) >= 100
@@ -179,7 +179,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".nodePools",
         cel: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, \
               self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))",
-        message: "has one whose firstId was another: it never changes; hint: make a new pool",
+        message: "firstId is immutable; hint: create a new pool",
         holds: Holds::OnUpdate(|new, old| {
             let keeps = |old: &NodePool, new: &NodePool| {
                 new.name != old.name || new.first_id == old.first_id
@@ -195,7 +195,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
               (has(old.roles) && old.roles == 'Broker') && \
               (has(new.roles) && new.roles == 'Controller') == \
               (has(old.roles) && old.roles == 'Controller'))))",
-        message: "has one whose roles were others: they never change; hint: make a new pool",
+        message: "roles is immutable; hint: create a new pool",
         holds: Holds::OnUpdate(|new, old| {
             let keeps =
                 |old: &NodePool, new: &NodePool| new.name != old.name || new.roles == old.roles;
@@ -206,7 +206,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".nodePools",
         cel: "!has(self.nodePools) || size(self.nodePools) == 0 || \
               self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Broker')",
-        message: "has none that may vote; hint: roles: Combined or Controller",
+        message: "must include a pool of controllers; hint: roles: Combined or Controller",
         holds: Holds::Always(|new| {
             new.node_pools.is_empty()
                 || new.node_pools.iter().any(|pool| pool.roles != PoolRoles::Broker)
@@ -216,7 +216,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".nodePools",
         cel: "!has(self.nodePools) || size(self.nodePools) == 0 || \
               self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Controller')",
-        message: "has none that holds partitions; hint: roles: Combined or Broker",
+        message: "must include a pool of brokers; hint: roles: Combined or Broker",
         holds: Holds::Always(|new| {
             new.node_pools.is_empty()
                 || new.node_pools.iter().any(|pool| pool.roles != PoolRoles::Controller)
@@ -226,7 +226,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".listeners",
         cel: "!has(self.listeners) || self.listeners.all(one, !(one.port in [9090, 9091, 9644]) && \
               self.listeners.all(other, one.name == other.name || one.port != other.port))",
-        message: "has a port that is taken: 9090, 9091 and 9644 by Klamm itself, or by another listener",
+        message: "must have unique ports; 9090, 9091 and 9644 are reserved",
         holds: Holds::Always(|new| {
             let mut ports: BTreeSet<i32> = [9090, 9091, 9644].into();
             new.listeners.iter().all(|listener| ports.insert(listener.port))
@@ -237,8 +237,8 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         cel: "!has(self.listeners) || \
               self.listeners.all(it, !(it.name in ['bootstrap', 'brokers', 'connection', 'controller', \
               'forward', 'http', 'internal']))",
-        message: "has a name that Klamm needs itself: bootstrap, brokers, connection, controller, forward, \
-                  http or internal",
+        message: "must not use a reserved name: bootstrap, brokers, connection, controller, \
+                  forward, http or internal",
         holds: Holds::Always(|new| {
             new.listeners.iter().all(|it| !TAKEN_LISTENERS.contains(&it.name.as_str()))
         }),
@@ -247,7 +247,7 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         field: ".allowedNamespaces.names",
         cel: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || \
               size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'",
-        message: "is read with from: Names only",
+        message: "requires from: Names",
         holds: Holds::Always(|new| {
             let allowed = &new.allowed_namespaces;
             allowed.names.is_empty() || allowed.from == NamespacesFrom::Names

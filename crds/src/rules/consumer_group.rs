@@ -7,21 +7,21 @@ pub(super) const RULES: &[Rule<ConsumerGroupSpec>] = &[
     Rule {
         field: ".clusterRef",
         cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "never changes; hint: make a new ConsumerGroup in the other Cluster",
+        message: "is immutable; hint: create a new ConsumerGroup in the other Cluster",
         holds: Holds::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
     },
     Rule {
         field: ".groupId",
         cel: "has(self.groupId) == has(oldSelf.groupId) && \
               (!has(self.groupId) || self.groupId == oldSelf.groupId)",
-        message: "never changes; hint: make a new ConsumerGroup",
+        message: "is immutable; hint: create a new ConsumerGroup",
         holds: Holds::OnUpdate(|new, old| new.group_id == old.group_id),
     },
     Rule {
         field: ".reset",
         cel: "!has(self.reset) || !has(oldSelf.reset) || self.reset == oldSelf.reset || \
               self.reset.token != oldSelf.reset.token",
-        message: "was changed under its old token; hint: give reset.token a new value",
+        message: "cannot be changed without a new token; hint: give reset.token a new value",
         holds: Holds::OnUpdate(|new, old| match (&new.reset, &old.reset) {
             (Some(new), Some(old)) => new == old || new.token != old.token,
             (None, _) | (_, None) => true,
@@ -31,7 +31,7 @@ pub(super) const RULES: &[Rule<ConsumerGroupSpec>] = &[
         field: ".reset.to.snapshot",
         cel: "!has(self.reset) || !has(self.reset.to.snapshot) || \
               self.reset.to.snapshot != self.reset.token",
-        message: "names this reset's own token; hint: name the token of the reset to undo",
+        message: "must not be this reset's own token; hint: use the token of the reset to undo",
         holds: Holds::Always(|new| match &new.reset {
             Some(reset) => reset.to.snapshot.as_ref() != Some(&reset.token),
             None => true,
@@ -41,7 +41,7 @@ pub(super) const RULES: &[Rule<ConsumerGroupSpec>] = &[
         field: ".reset.topics",
         cel: "!has(self.reset) || !has(self.reset.mustExist) || self.reset.mustExist || \
               (has(self.reset.topics) && size(self.reset.topics) > 0)",
-        message: "is needed with mustExist: false, because a new group has no committed offsets",
+        message: "is required with mustExist: false, because a new group has no committed offsets",
         holds: Holds::Always(|new| match &new.reset {
             Some(reset) => reset.must_exist || !reset.topics.is_empty(),
             None => true,

@@ -7,21 +7,22 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
     Rule {
         field: ".clusterRef",
         cel: "self.clusterRef == oldSelf.clusterRef",
-        message: "never changes; hint: make a new Topic in the other Cluster",
+        message: "is immutable; hint: create a new Topic in the other Cluster",
         holds: Holds::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
     },
     Rule {
         field: ".topicName",
         cel: "has(self.topicName) == has(oldSelf.topicName) && \
               (!has(self.topicName) || self.topicName == oldSelf.topicName)",
-        message: "never changes; hint: make a new Topic",
+        message: "is immutable; hint: create a new Topic",
         holds: Holds::OnUpdate(|new, old| new.topic_name == old.topic_name),
     },
     Rule {
         field: ".topicName",
         cel: "!has(self.topicName) || !(self.topicName in ['.', '..'] || \
               self.topicName.startsWith('__'))",
-        message: "may not be . or .. and may not begin with __, which is for Kafka's own topics",
+        message: "may not be . or .. and may not begin with __, which is reserved for internal \
+                  topics",
         holds: Holds::Always(|new| match new.topic_name.as_deref() {
             Some(name) => name != "." && name != ".." && !name.starts_with("__"),
             None => true,
@@ -31,7 +32,8 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         field: ".partitions",
         cel: "!has(self.partitions) || !has(oldSelf.partitions) || \
               self.partitions >= oldSelf.partitions",
-        message: "cannot shrink: records would be lost; hint: make a new Topic with fewer partitions",
+        message: "cannot shrink: records would be lost; hint: create a new Topic with fewer \
+                  partitions",
         holds: Holds::OnUpdate(|new, old| match (new.partitions, old.partitions) {
             (Some(new), Some(old)) => new >= old,
             (None, _) | (_, None) => true,
@@ -135,7 +137,7 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         field: ".unmanagedConfig",
         cel: "!has(self.unmanagedConfig) || !has(self.config) || \
               self.unmanagedConfig.all(key, !(key in self.config))",
-        message: "names a setting that config sets; hint: keep it in one of the two",
+        message: "lists a setting that is also in config; hint: remove it from one of them",
         holds: Holds::Always(|new| {
             !new.unmanaged_config.iter().any(|key| new.config.contains_key(key))
         }),

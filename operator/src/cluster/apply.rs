@@ -87,7 +87,7 @@ async fn carry_out(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> R
             // A restart keeps the disk.
             let counts = |it: &HarmFacts| !it.is_accepted && it.kind != HarmKind::DataLoss;
             if let Some(why) = told(&verdict, counts) {
-                return Err(Failed::NotNow(format!("node {id} cannot be missed: {why}")));
+                return Err(Failed::NotNow(format!("node {id} cannot be stopped safely: {why}")));
             }
         }
         Step::CheckCopies(id) => {
@@ -96,8 +96,8 @@ async fn carry_out(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> R
                 |it: &HarmFacts| !matches!(it.kind, HarmKind::Unavailable | HarmKind::UnderMinIsr);
             if let Some(why) = told(&verdict, is_of_disk) {
                 return Err(Failed::NotNow(format!(
-                    "the volume of node {id} was deleted, and goes with its pod: {why}; hint: have others copy it \
-                     first, with `kubectl klamm drain {id}`"
+                    "the volume of node {id} is marked for deletion and will be lost when its pod \
+                     stops: {why}; hint: move its replicas first with `kubectl klamm drain {id}`"
                 )));
             }
         }
@@ -127,8 +127,8 @@ async fn warning(about: &Key, node: &RunningNode, platform: &dyn Platform) -> Op
 fn accepted(verdict: &RestartVerdict) -> Option<String> {
     let harms = verdict.harms.iter().filter(|harm| harm.is_accepted).filter_map(|harm| {
         let what = match harm.kind {
-            HarmKind::Unavailable => "nobody leads",
-            HarmKind::UnderMinIsr => "records with acks=all are refused by",
+            HarmKind::Unavailable => "there is no leader for",
+            HarmKind::UnderMinIsr => "writes with acks=all are rejected by",
             // A restart keeps the disk, and a quorum of one or two names no partition.
             HarmKind::DataLoss | HarmKind::Quorum | HarmKind::Unknown => return None,
         };
@@ -148,10 +148,12 @@ fn told(verdict: &RestartVerdict, is_asked: impl Fn(&HarmFacts) -> bool) -> Opti
     let harms = verdict.harms.iter().filter(|harm| is_asked(harm)).map(|harm| {
         let what = match harm.kind {
             HarmKind::DataLoss => "it has the only copy of",
-            HarmKind::Unavailable => "nobody else could lead",
-            HarmKind::UnderMinIsr => "too few replicas would be in sync of",
+            HarmKind::Unavailable => "there would be no leader for",
+            HarmKind::UnderMinIsr => "there would be too few in-sync replicas for",
             HarmKind::Quorum => "the quorum would have no majority",
-            HarmKind::Unknown => "there is harm that this operator does not know",
+            HarmKind::Unknown => {
+                "the brokers report a risk that this operator version does not recognize"
+            }
         };
         match harm.partitions.as_slice() {
             [] => what.to_owned(),
@@ -208,8 +210,8 @@ mod tests {
             harm(HarmKind::Unavailable, true, "alone", 2),
             harm(HarmKind::UnderMinIsr, true, "t", 11),
         ];
-        let told = "nobody leads alone-0, alone-1; records with acks=all are refused by t-0, t-1, t-2, t-3, t-4, t-5, \
-                    t-6, t-7 and 3 more";
+        let told = "there is no leader for alone-0, alone-1; writes with acks=all are rejected by \
+                    t-0, t-1, t-2, t-3, t-4, t-5, t-6, t-7 and 3 more";
         assert_eq!(risk(harms).as_deref(), Some(told));
     }
 

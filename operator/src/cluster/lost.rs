@@ -38,12 +38,13 @@ pub(super) fn turn(cluster: &Cluster, seen: &Observed) -> Option<(Vec<Step>, Ref
     let pod = &node.pod;
     let message = match &node.machine {
         Some(machine) => format!(
-            "{pod}: its machine {machine} does not answer; hint: if it is off for good or for long, say so: kubectl \
-             taint nodes {machine} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+            "{pod}: its node {machine} is unreachable; hint: if the node is shut down and will \
+             not return soon, run: kubectl taint nodes {machine} \
+             node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
         ),
         None => format!(
-            "{pod}: no machine reaches its volume; if that is a part of a machine that is lost, it gets another one \
-             after disruption.nodeLossTimeout"
+            "{pod}: no node can access its volume; if the volume is local to a lost node, it is \
+             replaced after disruption.nodeLossTimeout"
         ),
     };
     Some((steps, Refused { reason: ClusterReason::NodeLost, message }))

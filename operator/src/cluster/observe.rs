@@ -76,7 +76,7 @@ async fn its_facts(
     match platform.cluster_id(cluster).filter(|id| *id != facts.cluster_id) {
         None => Ok(facts),
         Some(id) => Err(AdminError::Unreachable(format!(
-            "brokers of another cluster answer ({}, and not {id})",
+            "the brokers belong to another cluster (id {}, expected {id})",
             facts.cluster_id
         ))),
     }
@@ -89,7 +89,7 @@ pub fn not_allowed(resource: &Resource, all: &Resources) -> Option<String> {
     let is_allowed = cluster.spec.allowed_namespaces.allows(&own.namespace, &key.namespace);
     (!is_allowed).then(|| {
         format!(
-            "{key} does not allow resources of the namespace {}; hint: name it in the Cluster's \
+            "{key} does not allow references from namespace {}; hint: add it to the Cluster's \
              spec.allowedNamespaces",
             own.namespace
         )

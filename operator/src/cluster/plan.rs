@@ -29,7 +29,8 @@ pub fn plan(cluster: &Cluster, seen: &Observed, now: Now) -> Plan {
         plan.refusals.push(Refused {
             reason: ClusterReason::NotEnoughBrokers,
             message: format!(
-                "{declared} brokers are declared and this place can run {can}; it runs {can}"
+                "{declared} brokers are requested, but this platform supports at most {can}; \
+                 running {can}"
             ),
         });
     }

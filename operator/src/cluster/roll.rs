@@ -43,7 +43,7 @@ pub(super) fn idle(seen: &Observed) -> Option<Turn> {
         is_outdated(node) && !node.is_running && !node.is_going && !node.is_losing_volume
     };
     let node = nodes.iter().find(is_idle)?;
-    let told = format!("node {} does not run, and is made anew", node.id);
+    let told = format!("node {} is not running; recreating its pod", node.id);
     Some(Turn::to(vec![Step::Restart(node.clone())], told))
 }
 
@@ -68,7 +68,7 @@ pub(super) fn turn(seen: &Observed) -> Turn {
         return Turn::default();
     }
     if let Some(lease) = &standing.lease {
-        let told = format!("{} has the disruption lease, for node {}", lease.holder, lease.broker);
+        let told = format!("{} holds the disruption lease for node {}", lease.holder, lease.broker);
         return Turn::to(Vec::new(), told);
     }
     let outdated = nodes.iter().filter(|node| is_outdated(node));
@@ -93,16 +93,16 @@ pub(super) fn turn(seen: &Observed) -> Turn {
 fn with_lease(id: i32, nodes: &[RunningNode], standing: &Standing) -> Turn {
     let give_back = vec![Step::GiveLeaseBack(id)];
     let Some(node) = nodes.iter().find(|node| node.id == id) else {
-        return Turn::to(give_back, format!("node {id} is no more"));
+        return Turn::to(give_back, format!("node {id} has been removed"));
     };
     // It was not ended, or is outdated again. Whether it can be missed was asked a while ago.
     let is_to_go = is_outdated(node) && !node.is_going;
     if is_to_go || is_back(node, standing) {
-        return Turn::to(give_back, format!("node {id} is there"));
+        return Turn::to(give_back, format!("node {id} is running"));
     }
     let is_short = standing.lease.as_ref().is_some_and(|lease| lease.remaining < RENEW_BELOW);
     let steps = if is_short { vec![Step::TakeLease(id)] } else { Vec::new() };
-    Turn::to(steps, format!("node {id} is on its way back: {}", missing(node, standing)))
+    Turn::to(steps, format!("waiting for node {id} to rejoin: {}", missing(node, standing)))
 }
 
 /// Who does not serve has nothing to lose; then who leads least; the active controller is the last.
@@ -130,10 +130,10 @@ fn is_back(node: &RunningNode, standing: &Standing) -> bool {
 fn missing(node: &RunningNode, standing: &Standing) -> String {
     match standing.of(node.id) {
         _ if node.is_going => "its pod is stopping".to_owned(),
-        _ if node.uid.is_none() => "its pod is being made".to_owned(),
+        _ if node.uid.is_none() => "its pod is being created".to_owned(),
         _ if !node.is_ready => "its pod is not ready".to_owned(),
         None => "it has not registered".to_owned(),
-        Some(_) => "it is not in sync everywhere".to_owned(),
+        Some(_) => "some of its replicas are not in sync".to_owned(),
     }
 }
 

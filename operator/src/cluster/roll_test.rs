@@ -270,7 +270,7 @@ fn somebody_elses_lease_is_waited_for() {
     model.lease = Some(LeaseFacts { broker: 1, holder, remaining: Duration::from_secs(1) });
     let turn = turn(&model.seen());
     assert_eq!(turn.steps, []);
-    assert_eq!(turn.progress.as_deref(), Some("broker-1 has the disruption lease, for node 1"));
+    assert_eq!(turn.progress.as_deref(), Some("broker-1 holds the disruption lease for node 1"));
 }
 
 #[test]

@@ -31,7 +31,10 @@ pub(super) fn turn(cluster: &Cluster, seen: &Observed) -> Result<Turn, Refused> 
     let stays = |node: &&RunningNode| !node.is_leaving && is_leaving(cluster, node, &seen.inside);
     if let Some(RunningNode { id, .. }) = running.nodes.iter().find(stays) {
         // Asked for first, and held up by the drain: once that has ended nothing tells the next operator that it is due.
-        return Ok(Turn::to(vec![Step::Balance, Step::Keep(*id)], format!("node {id} stays")));
+        return Ok(Turn::to(
+            vec![Step::Balance, Step::Keep(*id)],
+            format!("the removal of node {id} was cancelled"),
+        ));
     }
     if let Some(gone) = standing.brokers.iter().find(|it| is_gone(it, running)) {
         let told = format!("node {} is stopping", gone.id);
@@ -46,9 +49,9 @@ pub(super) fn turn(cluster: &Cluster, seen: &Observed) -> Result<Turn, Refused> 
         let new = running.those(|node| !node.is_leaving).find(|id| !is_known(id));
         if let Some(new) = new.filter(|_| leaving.iter().any(is_known)) {
             // What leaves goes to those that stay: fewer of them would get fewer replicas.
-            return Ok(Turn::to(Vec::new(), format!("node {new} has yet to come")));
+            return Ok(Turn::to(Vec::new(), format!("waiting for node {new} to join")));
         }
-        let told = format!("nodes {} are leaving", listed(&leaving));
+        let told = format!("nodes {} are being removed", listed(&leaving));
         let mut steps = vec![Step::Empty(leaving, heirs)];
         if standing.of(next.id).is_none() {
             // Once its pod is gone nobody knows of one that never registered.
@@ -59,7 +62,7 @@ pub(super) fn turn(cluster: &Cluster, seen: &Observed) -> Result<Turn, Refused> 
     }
     let is_at_rest = running.nodes.iter().all(|node| node.is_ready && !node.is_outdated);
     if is_at_rest && inside.imbalance > 0 {
-        let told = "new nodes get their share".to_owned();
+        let told = "moving replicas to the new nodes".to_owned();
         return Ok(Turn::to(vec![Step::Balance], told));
     }
     Ok(Turn::default())
@@ -105,8 +108,8 @@ pub(super) fn missed(seen: &Observed) -> Option<Refused> {
     (!running.nodes.is_empty() && !missed.is_empty()).then(|| Refused {
         reason: ClusterReason::ScaleDownRefused,
         message: format!(
-            "nodes {} are not declared, and hold records; hint: declare as many as there were, then fewer: they give \
-             away what they hold before they go",
+            "nodes {} hold data but are not in the spec; hint: restore the previous number of \
+             brokers, then scale down so that they are drained first",
             listed(&missed)
         ),
     })
@@ -179,8 +182,9 @@ fn may_leave(
         Some((topic, replicas)) if *replicas > staying => Err(Refused {
             reason: ClusterReason::ScaleDownRefused,
             message: format!(
-                "the topic {topic} has {replicas} replicas, and {staying} brokers would be left; nothing is moved; \
-                 hint: declare more brokers, or fewer replicas in the Topic"
+                "the topic {topic} has {replicas} replicas, but only {staying} brokers would \
+                 remain; scale-down has not started; hint: keep more brokers, or lower replicas \
+                 in the Topic"
             ),
         }),
         Some(_) | None => keeps_quorum(leaving, heirs, running, &inside.standing),
@@ -209,8 +213,9 @@ fn keeps_quorum(
     Err(Refused {
         reason: ClusterReason::ScaleDownRefused,
         message: format!(
-            "nodes {} vote on the metadata, and {left} would be left to do so, too few to bear the loss of one; nothing is \
-             moved; hint: declare {VOTERS_MIN} that may vote, or a single broker",
+            "nodes {} are quorum voters, and only {left} would remain, too few to tolerate a \
+             failure; scale-down has not started; hint: keep {VOTERS_MIN} nodes that can vote, or \
+             scale to a single broker",
             listed(&voters)
         ),
     })

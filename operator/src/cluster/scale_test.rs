@@ -124,9 +124,9 @@ fn a_quorum_that_bears_the_loss_of_a_node_goes_on_bearing_it() {
     };
     assert!(told(|id| id >= 3).is_ok());
     let two = told(|id| id >= 2).expect_err("two would be left");
-    assert!(two.starts_with("nodes 0, 1, 2 vote on the metadata, and 2 would be left"), "{two}");
+    assert!(two.starts_with("nodes 0, 1, 2 are quorum voters, and only 2 would remain"), "{two}");
     let none = told(|id| id < 3).expect_err("nobody else may vote");
-    assert!(none.contains("and 0 would be left"), "{none}");
+    assert!(none.contains("and only 0 would remain"), "{none}");
     // Whoever declares a single broker knows what that bears.
     assert!(told(|id| id >= 1).is_ok());
 }
@@ -153,7 +153,7 @@ fn nobody_leaves_before_who_comes_instead_is_there() {
     seen.running.as_mut().expect("they run").nodes[0].is_leaving = true;
     seen.inside.as_mut().expect("it is known").standing.brokers.truncate(4);
     let turn = turn(&cluster, &seen).expect("nothing is refused");
-    assert_eq!(turn, Turn::to(Vec::new(), "node 4 has yet to come".to_owned()));
+    assert_eq!(turn, Turn::to(Vec::new(), "waiting for node 4 to join".to_owned()));
 }
 
 #[test]
@@ -340,7 +340,10 @@ fn who_holds_records_and_is_not_declared_is_told_of() {
     assert_eq!(refusals(&seen), []);
     seen.running.as_mut().expect("they run").nodes.truncate(3);
     let told = refusals(&seen);
-    assert!(told[0].message.starts_with("nodes 3, 4 are not declared"), "{told:?}");
+    assert!(
+        told[0].message.starts_with("nodes 3, 4 hold data but are not in the spec"),
+        "{told:?}"
+    );
 }
 
 #[test]

@@ -47,13 +47,15 @@ pub fn status(
         let paused = cluster.spec.paused.then_some("spec.paused is true");
         let next = plan.progress.as_deref().or(paused);
         let next = next.map(|next| format!("; {next}")).unwrap_or_default();
-        (ClusterReason::NotYetRestarted, format!("nodes {ids} are to be restarted{next}"))
+        (ClusterReason::NotYetRestarted, format!("nodes {ids} need a restart{next}"))
     });
     tell(&mut status, cluster, RESTART_PENDING, pending, now);
     let blocked = outcome.blocked.clone().map(|why| (ClusterReason::CannotBeMissed, why));
     tell(&mut status, cluster, ROLLOUT_BLOCKED, blocked, now);
     let newer = seen.running.as_ref().and_then(|it| it.upgrade.as_ref()).map(|image| {
-        let message = format!("the operator comes with {image}; hint: spec.image: {image}");
+        let message = format!(
+            "the operator's default image is {image}; hint: to upgrade, set spec.image: {image}"
+        );
         (ClusterReason::NewerImage, message)
     });
     tell(&mut status, cluster, UPGRADE_AVAILABLE, newer, now);
@@ -196,8 +198,8 @@ fn verdict(
     let may_be_rolling = seen.inside.is_ok() && serving + 1 >= awaited;
     let mut nodes = seen.running.iter().flat_map(|it| &it.nodes);
     let is_any_fenced = nodes.any(RunningNode::is_kept_stopped);
-    let serve = format!("{serving} of {asked} brokers serve");
-    let fenced = format!("{serve}, and one is kept stopped; hint: `kubectl klamm unfence`");
+    let serve = format!("{serving} of {asked} brokers are ready");
+    let fenced = format!("{serve}, and a broker is fenced; hint: `kubectl klamm unfence`");
     match &seen.facts {
         Ok(_) if outcome.left.is_some() => {
             (ClusterReason::Draining, outcome.left.clone().unwrap_or_default())

@@ -56,7 +56,7 @@ fn what_has_not_reached_the_brokers_is_under_way() {
     let told = |seen: &Observed, type_: &str| {
         told(seen, &Plan::default(), &Outcome::default(), false, type_)
     };
-    assert_eq!(told(&seen(false), READY), "True Available 1 of 1 brokers serve");
+    assert_eq!(told(&seen(false), READY), "True Available 1 of 1 brokers are ready");
     assert_eq!(told(&seen(false), RECONCILING), "");
     let mut not_written = seen(false);
     not_written.running.as_mut().expect("it runs").is_as_wanted = false;
@@ -68,10 +68,10 @@ fn what_has_not_reached_the_brokers_is_under_way() {
 
 #[test]
 fn whoever_waits_reads_for_what() {
-    let progress = Some("node 4 has yet to come".to_owned());
+    let progress = Some("waiting for node 4 to join".to_owned());
     let plan = Plan { progress, ..Plan::default() };
     let ready = told(&seen(false), &plan, &Outcome::default(), false, READY);
-    assert_eq!(ready, "True Rolling 1 of 1 brokers serve; node 4 has yet to come");
+    assert_eq!(ready, "True Rolling 1 of 1 brokers are ready; waiting for node 4 to join");
 }
 
 /// As where brokers go down while a setting waits for a restart: clients are refused, and nobody would be woken.
@@ -90,9 +90,9 @@ fn a_pending_restart_hides_neither_a_second_broker_that_is_away_nor_a_quorum_tha
         let plan = Plan { progress: Some("so it is".to_owned()), ..Plan::default() };
         told(&seen, &plan, &Outcome::default(), false, READY)
     };
-    assert_eq!(told(1, true), "True Rolling 2 of 3 brokers serve; so it is");
-    assert_eq!(told(1, false), "False Creating 2 of 3 brokers serve; so it is");
-    assert_eq!(told(2, true), "False Creating 1 of 3 brokers serve; so it is");
+    assert_eq!(told(1, true), "True Rolling 2 of 3 brokers are ready; so it is");
+    assert_eq!(told(1, false), "False Creating 2 of 3 brokers are ready; so it is");
+    assert_eq!(told(2, true), "False Creating 1 of 3 brokers are ready; so it is");
 }
 
 /// They are an earlier Cluster's, whose volumes are in the way. If they are deleted, this one has yet to be formed.
@@ -119,7 +119,7 @@ fn a_broker_that_is_kept_stopped_is_no_failure() {
     (node.is_fenced, node.is_ready) = (true, false);
     let told = |type_: &str| told(&seen, &Plan::default(), &Outcome::default(), false, type_);
     let ready = told(READY);
-    assert!(ready.starts_with("False Fenced 0 of 1 brokers serve, "), "{ready}");
+    assert!(ready.starts_with("False Fenced 0 of 1 brokers are ready, "), "{ready}");
     assert_eq!((told(RECONCILING), told(STALLED)), (String::new(), String::new()));
 }
 
@@ -129,7 +129,7 @@ fn only_a_cluster_that_is_paused_is_called_so() {
         let (plan, outcome) = (Plan::default(), Outcome::default());
         told(&seen(true), &plan, &outcome, is_paused, RESTART_PENDING)
     };
-    assert_eq!(told(false), "True NotYetRestarted nodes 0 are to be restarted");
+    assert_eq!(told(false), "True NotYetRestarted nodes 0 need a restart");
     assert!(told(true).ends_with("; spec.paused is true"), "{}", told(true));
 }
 

@@ -39,14 +39,15 @@ pub(super) fn due(cluster: &Cluster, seen: &Observed, now: Now) -> Option<i16> {
 pub(super) fn told(cluster: &Cluster, upgrade: &UpgradeStatus) -> String {
     let UpgradeStatus { level, since } = upgrade;
     let (end, hint) = match until(cluster, upgrade) {
-        Some(until_ms) => {
-            (format!("it is final from {} on, once all are up", rfc3339(until_ms)), "")
-        }
-        None => ("it is final when you say so".to_owned(), "; hint: `klamm cluster finalize`"),
+        Some(until_ms) => (
+            format!("it will be finalized after {}, once all brokers are up", rfc3339(until_ms)),
+            "",
+        ),
+        None => ("it must be finalized manually".to_owned(), "; hint: `klamm cluster finalize`"),
     };
     format!(
-        "since {since} all brokers have a version with feature level {level}; {end}; until then the way back is the \
-         image of before{hint}"
+        "all brokers have supported feature level {level} since {since}; {end}; until then you \
+         can roll back to the previous image{hint}"
     )
 }
 

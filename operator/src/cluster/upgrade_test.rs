@@ -86,7 +86,7 @@ fn people_read_since_when_and_until_when() {
     };
     let by_itself = told(json!({}));
     assert!(by_itself.contains("since 1970-01-01T00:00:00Z"), "{by_itself}");
-    assert!(by_itself.contains("from 1970-01-02T00:00:00Z on"), "{by_itself}");
+    assert!(by_itself.contains("after 1970-01-02T00:00:00Z,"), "{by_itself}");
     assert!(!by_itself.contains("hint: "), "there is nothing to do: {by_itself}");
     let by_hand = told(json!({ "finalizeAfter": "Manual" }));
     assert!(by_hand.ends_with("; hint: `klamm cluster finalize`"), "{by_hand}");

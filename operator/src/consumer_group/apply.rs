@@ -42,7 +42,7 @@ async fn perform(
         return platform.release(&key).await.map_err(|e| retry(e.to_string()));
     }
     let Some(admin) = admin else {
-        let message = "the brokers do not answer".to_owned();
+        let message = "the brokers are not responding".to_owned();
         return Err(Failure::Retry(Refused { reason: GroupReason::ClusterNotReady, message }));
     };
     match step {

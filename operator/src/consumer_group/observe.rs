@@ -104,9 +104,7 @@ pub async fn behind_since(
     }
     let written = admin.timestamps(unread).await;
     written
-        .inspect_err(
-            |error| tracing::debug!(%error, "how far a group is behind in time is not known"),
-        )
+        .inspect_err(|error| tracing::debug!(%error, "cannot determine a group's time lag"))
         .ok()?
         .into_values()
         .min()

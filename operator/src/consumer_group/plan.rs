@@ -42,7 +42,7 @@ pub fn plan(group: &ConsumerGroup, seen: &Observed, now: Now) -> Plan {
         ClusterSeen::NotFound => {
             return refuse(
                 GroupReason::ClusterNotFound,
-                format!("there is no Cluster {}", group.spec.cluster_ref.name),
+                format!("Cluster {} does not exist", group.spec.cluster_ref.name),
             );
         }
         ClusterSeen::NotAllowed(why) => {
@@ -72,7 +72,7 @@ fn plan_reset(
     }
     if reset.must_exist && !exists(seen) {
         return rejected(format!(
-            "there is no group {}; hint: mustExist: false with topics makes one",
+            "group {} does not exist; hint: to create it, set mustExist: false and list its topics",
             group.group_id()
         ));
     }
@@ -107,8 +107,8 @@ fn waited_too_long(reset: &Reset, open: &ResetSeen, now: Now) -> Option<String> 
         None => DEFAULT_DEADLINE_MS,
     };
     (now.wall_ms.saturating_sub(open.started_ms) >= deadline_ms).then(|| {
-        "the members did not leave before the deadline; hint: stop them and give a new token, or use \
-         whenActive: Fence"
+        "the members did not leave before the deadline; hint: stop them and set a new token, or \
+         use whenActive: Fence"
             .to_owned()
     })
 }

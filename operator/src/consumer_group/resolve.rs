@@ -24,8 +24,8 @@ pub fn resolve(reset: &Reset, seen: &Observed, open: &ResetSeen) -> Result<Moves
             OutOfRange::Fail if to == wanted => {}
             OutOfRange::Fail => {
                 return Err(format!(
-                    "offset {wanted} of {partition} lies outside of its log, {} to {}; hint: \
-                     outOfRange: Clamp takes the nearest",
+                    "offset {wanted} of {partition} is out of range ({} to {}); hint: outOfRange: \
+                     Clamp uses the nearest valid offset",
                     at.start, at.end
                 ));
             }
@@ -33,7 +33,10 @@ pub fn resolve(reset: &Reset, seen: &Observed, open: &ResetSeen) -> Result<Moves
         moves.insert(partition, (at.committed, to));
     }
     if moves.is_empty() {
-        return Err("no partition to move: the group has no committed offsets there".to_owned());
+        return Err(
+            "nothing to reset: the group has no committed offsets for the selected partitions"
+                .to_owned(),
+        );
     }
     Ok(moves)
 }
@@ -43,7 +46,7 @@ fn readable_time(reset: &Reset) -> Result<(), String> {
     if let Some(timestamp) = &reset.to.timestamp
         && millis(timestamp).is_none()
     {
-        return Err(format!("reset.to.timestamp is not a time: {timestamp:?}"));
+        return Err(format!("reset.to.timestamp is not a valid timestamp: {timestamp:?}"));
     }
     if let Some(Err(error)) = reset.to.ago.as_ref().map(crds::Span::millis) {
         return Err(format!("reset.to.ago: {error}"));
@@ -70,7 +73,7 @@ fn partitions(reset: &Reset, seen: &Observed) -> Result<BTreeMap<Partition, Posi
             .map(|(partition, at)| (partition.index, *at))
             .collect();
         if of_topic.is_empty() {
-            return Err(format!("there is no topic {}; hint: see klamm topic list", topic.name));
+            return Err(format!("topic {} does not exist; hint: see klamm topic list", topic.name));
         }
         let wanted: BTreeSet<i32> = match topic.partitions.as_slice() {
             [] => of_topic.keys().copied().collect(),
@@ -79,7 +82,10 @@ fn partitions(reset: &Reset, seen: &Observed) -> Result<BTreeMap<Partition, Posi
         for index in wanted {
             let Some(at) = of_topic.get(&index) else {
                 let count = of_topic.len();
-                return Err(format!("{} has {count} partitions, and no {index}", topic.name));
+                return Err(format!(
+                    "{} has {count} partitions; partition {index} does not exist",
+                    topic.name
+                ));
             };
             all.insert(Partition::new(&topic.name, index), *at);
         }
@@ -117,11 +123,12 @@ fn target(
     if let Some(token) = &to.snapshot {
         let Some(undo) = &open.undo else {
             return Err(format!(
-                "the group's journal has no reset with the token {token:?}; it keeps the newest only"
+                "the group's reset history has no token {token:?}; only the most recent resets \
+                 are kept"
             ));
         };
         // A partition that had no committed offset then cannot be given none again.
         return Ok(undo.previous.get(partition).copied().flatten());
     }
-    Err("reset.to names no target".to_owned())
+    Err("reset.to has no target".to_owned())
 }

@@ -121,7 +121,7 @@ fn phase(
     let moves = match plan {
         ResetPlan::Pending(_) => return (ResetPhase::Pending, waits(seen)),
         ResetPlan::Planned(_) => {
-            return (ResetPhase::Planned, "dry run: nothing was moved".to_owned());
+            return (ResetPhase::Planned, "dry run: no offsets were changed".to_owned());
         }
         ResetPlan::Complete(_) => return (ResetPhase::Complete, String::new()),
         ResetPlan::Overwritten => {
@@ -164,8 +164,8 @@ fn verify(moves: &Moves, already_done: bool, seen: &Observed) -> ResetPhase {
 fn overwritten_hint(phase: ResetPhase) -> String {
     match phase {
         ResetPhase::Overwritten => {
-            "a member committed its old position again; hint: stop the members, \
-                                    then reset with a new token"
+            "a member overwrote the reset with its old offsets; hint: stop the members, then \
+             reset with a new token"
                 .to_owned()
         }
         ResetPhase::Pending
@@ -178,7 +178,7 @@ fn overwritten_hint(phase: ResetPhase) -> String {
 
 fn waits(seen: &Observed) -> String {
     let members = seen.group.as_ref().map_or(0, |it| it.members);
-    format!("waits until the group's {members} members have left; hint: stop them")
+    format!("waiting for the group's {members} members to leave; hint: stop them")
 }
 
 fn verdict(
@@ -216,7 +216,7 @@ fn verdict(
         Some(_) => (GroupReason::Observed, String::new()),
         None => (
             GroupReason::GroupNotFound,
-            format!("{} comes into being when its first member joins", group.group_id()),
+            format!("group {} will be created when its first member joins", group.group_id()),
         ),
     }
 }
@@ -338,11 +338,11 @@ fn lag_health(
     // The figures stand in status.lag: in a message they would make every pass a write.
     match (limits.warn, limits.critical) {
         (_, Some(critical)) if lag.total >= critical => {
-            let message = format!("{critical} records behind, or more");
+            let message = format!("lag is at least {critical} records");
             (ConditionStatus::False, GroupReason::Critical, message)
         }
         (Some(warn), _) if lag.total >= warn => {
-            let message = format!("{warn} records behind, or more");
+            let message = format!("lag is at least {warn} records");
             (ConditionStatus::True, GroupReason::Warning, message)
         }
         (Some(_) | None, _) => (ConditionStatus::True, GroupReason::WithinLimits, String::new()),

@@ -27,7 +27,7 @@ pub(super) async fn hand_votes_over(
     for heir in heirs.iter().filter(|id| !quorum.voters.contains_key(*id)) {
         let broker = brokers.iter().find(|broker| broker.id == *heir);
         let (Some(broker), Some(directory)) = (broker, quorum.observers.get(heir)) else {
-            return Ok(Some(format!("votes are being handed over: node {heir} has yet to come")));
+            return Ok(Some(format!("replacing quorum voters: waiting for node {heir} to join")));
         };
         admin.add_voter(*heir, *directory, split_address(&broker.address)?).await?;
     }
@@ -65,8 +65,8 @@ fn text(leaving: &BTreeSet<i32>, held: i32, going: &[&BrokerStanding]) -> String
     match obstacles.first() {
         None => said,
         Some(obstacle) => format!(
-            "{said}; {obstacle}; hint: topics have more replicas than brokers will be left: \
-             `klamm topic set-replicas TOPIC --to COUNT`"
+            "{said}; {obstacle}; hint: if a topic has more replicas than the remaining brokers, \
+             run `klamm topic set-replicas TOPIC --to COUNT`"
         ),
     }
 }

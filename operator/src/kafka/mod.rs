@@ -289,7 +289,7 @@ pub struct ResetDone {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
     /// Nobody answers, or not in time, or a leader or coordinator is being elected: try again.
-    #[error("the brokers do not answer: {0}")]
+    #[error("the brokers are not responding: {0}")]
     Unreachable(String),
     /// The brokers said no.
     #[error("{message}")]

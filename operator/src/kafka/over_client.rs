@@ -267,7 +267,7 @@ impl Admin for client::Admin {
             let names = [topic.clone()];
             let mut found = self.topics(Some(&names)).await.map_err(refused)?;
             let Some(metadata) = found.topics.remove(&topic) else {
-                let message = format!("there is no topic {topic}");
+                let message = format!("topic {topic} does not exist");
                 return Err(AdminError::refused(Refusal::UnknownTopic, message));
             };
             let brokers = self.describe_brokers().await.map_err(refused)?;

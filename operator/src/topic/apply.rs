@@ -53,7 +53,10 @@ async fn perform(
             .map_err(|error| certain(TopicReason::StepFailed, error.to_string()));
     }
     let Some(admin) = admin else {
-        return Err(certain(TopicReason::ClusterNotReady, "the brokers do not answer".to_owned()));
+        return Err(certain(
+            TopicReason::ClusterNotReady,
+            "the brokers are not responding".to_owned(),
+        ));
     };
     let name = topic.topic_name();
     match step {

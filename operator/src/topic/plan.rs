@@ -28,7 +28,7 @@ pub fn plan(topic: &Topic, seen: &Observed) -> Plan {
         ClusterSeen::NotFound => {
             return refuse(
                 TopicReason::ClusterNotFound,
-                format!("there is no Cluster {}", topic.spec.cluster_ref.name),
+                format!("Cluster {} does not exist", topic.spec.cluster_ref.name),
             );
         }
         ClusterSeen::NotAllowed(why) => {
@@ -88,8 +88,8 @@ fn plan_correction(topic: &Topic, seen: &Observed, facts: &TopicFacts, brokers: 
         Some(wanted) if wanted < facts.partitions => plan.refusals.push(Refused {
             reason: TopicReason::PartitionsLower,
             message: format!(
-                "{wanted} partitions are declared and there are {}: fewer would lose records; hint: \
-                 declare {} or make a new Topic",
+                "the spec has {wanted} partitions, but the topic has {}, and partitions cannot be \
+                 removed; hint: set partitions to {} or create a new Topic",
                 facts.partitions, facts.partitions
             ),
         }),
@@ -150,9 +150,9 @@ fn not_ours(topic: &Topic, facts: &TopicFacts) -> Option<Refused> {
         Some(recorded) if recorded != facts.id => Some(Refused {
             reason: TopicReason::RecreatedExternally,
             message: format!(
-                "somebody deleted the topic and created it again: its id was {recorded} and is {}; \
-                 hint: delete this resource with deletionPolicy: Retain and apply it again to adopt \
-                 the new one",
+                "the topic was deleted and recreated externally: its id changed from {recorded} \
+                 to {}; hint: delete this resource with deletionPolicy: Retain and apply it again \
+                 to adopt the new topic",
                 facts.id
             ),
         }),
@@ -162,7 +162,8 @@ fn not_ours(topic: &Topic, facts: &TopicFacts) -> Option<Refused> {
             ExistingPolicy::Fail if is_noted(topic) => None,
             ExistingPolicy::Fail => Some(Refused {
                 reason: TopicReason::Conflict,
-                message: "the topic exists already; hint: existing: Adopt takes it over".to_owned(),
+                message: "the topic already exists; hint: set existing: Adopt to manage it"
+                    .to_owned(),
             }),
         },
     }
@@ -194,8 +195,8 @@ fn too_many_replicas(topic: &Topic, brokers: i32) -> Option<Refused> {
     Some(Refused {
         reason: TopicReason::NotEnoughBrokers,
         message: format!(
-            "{wanted} replicas are declared and {brokers} broker{} run{}; hint: leave replicas out, or \
-             raise the Cluster's",
+            "{wanted} replicas are requested, but only {brokers} broker{} run{}; hint: omit \
+             replicas, or add brokers to the Cluster",
             if brokers == 1 { "" } else { "s" },
             if brokers == 1 { "s" } else { "" },
         ),

@@ -112,18 +112,19 @@ fn verdict(
     }
     if new.topic_id.is_none() {
         let message = match old.topic_id {
-            Some(_) => "somebody deleted the topic; it is created again, empty",
-            None => "the brokers do not show the topic yet",
+            Some(_) => "the topic was deleted externally; recreating it empty",
+            None => "the topic is not in the brokers' metadata yet",
         };
         return (TopicReason::Syncing, message.to_owned());
     }
     let has_begun = outcome.done.iter().any(|step| matches!(step, Step::SetReplicas { .. }));
     if let Some(moving) = new.moving_partitions {
-        let message = format!("{moving} partitions are being moved to have the replicas declared");
+        let message =
+            format!("{moving} partitions are being reassigned to change the replication factor");
         return (TopicReason::MovingReplicas, message);
     }
     if has_begun {
-        return (TopicReason::MovingReplicas, "replicas begin to move".to_owned());
+        return (TopicReason::MovingReplicas, "started changing the replication factor".to_owned());
     }
     let name = topic.topic_name();
     let created = outcome.done.iter().any(|step| matches!(step, Step::Create(_)));
@@ -132,7 +133,7 @@ fn verdict(
         (false, None) => (TopicReason::Adopted, format!("{name} existed and was adopted")),
         (false, Some(_)) if new.drift != old.drift => {
             let keys = new.drift.as_ref().map(|it| it.keys.join(", ")).unwrap_or_default();
-            (TopicReason::DriftCorrected, format!("changed by somebody else and put right: {keys}"))
+            (TopicReason::DriftCorrected, format!("reverted external changes: {keys}"))
         }
         (false, Some(_)) => settled(old, outcome),
     }

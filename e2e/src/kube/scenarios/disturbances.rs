@@ -333,7 +333,7 @@ fn while_held_up(stage: &mut Stage<'_>) -> Result<()> {
     // It has taken the lease to stop, and does not give it back: the roll waits for that to end, then for the broker.
     let waits = || {
         let pending = stage.whole_condition(KIND, "demo", "RestartPending")?;
-        Ok(["broker-1 has the disruption lease", "node 1 is not back yet"]
+        Ok(["broker-1 holds the disruption lease", "node 1 is not back yet"]
             .iter()
             .any(|it| pending.contains(it)))
     };

@@ -106,7 +106,7 @@ fn load_balancers(stage: &mut Stage<'_>) -> Result<()> {
     stage.apply(&cluster(1, more))?;
     stage.until_ready(KIND, "demo", "False Creating", READY)?;
     let said = stage.get(KIND, "demo")?["status"]["conditions"].to_string();
-    ensure!(said.contains("the address of listener cloud is awaited"), "{said}");
+    ensure!(said.contains("to assign an address to listener cloud"), "{said}");
     // Whoever makes load balancers writes this.
     for (service, ip) in [("demo-cloud", "192.0.2.1"), ("demo-cloud-0", "192.0.2.2")] {
         let found = stage.get("service", service)?;

@@ -172,7 +172,7 @@ fn is_quiet(stage: &mut Stage<'_>, holder: &str) -> Result<()> {
     let restarts = stage.site().kubectl(&["-n", OPERATOR, "get", "pod", holder, restarts])?;
     ensure!(restarts == "0", "the operator was restarted {restarts} times");
     let log = stage.site().kubectl(&["-n", OPERATOR, "logs", holder])?;
-    let terms = log.matches("this operator leads").count();
+    let terms = log.matches("acquired the leader lease").count();
     ensure!(terms == 1, "the operator began to lead {terms} times");
     stage.figure("requests", requests);
     stage.figure("quiet_requests", more_requests - requests);

@@ -84,7 +84,7 @@ pub fn as_declared(cluster: &Cluster, said: &str) -> String {
         ("klamm.tier.credentials.dir", keys),
         (BUCKET_CA, ca),
         ("klamm.tier.ca.file", ca),
-        ("correct klamm.tier.bucket", "make another Cluster for another bucket"),
+        ("correct klamm.tier.bucket", "create a new Cluster to use a different bucket"),
         ("klamm.tier.bucket", "tieredStorage.bucket"),
         ("klamm.tier.endpoint", "tieredStorage.endpoint"),
         ("klamm.tier.region", "tieredStorage.region"),

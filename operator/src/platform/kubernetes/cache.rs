@@ -158,7 +158,7 @@ impl Cache {
         let resource = match read(kind, object) {
             Ok(resource) => resource,
             Err(error) => {
-                tracing::warn!(resource = %key, error, "cannot be read: it is left alone");
+                tracing::warn!(resource = %key, error, "cannot parse the resource; ignoring it");
                 self.malformed.insert(key.clone(), error);
                 Rc::make_mut(&mut self.resources).take(&key);
                 return Wakes::Nobody;

@@ -22,7 +22,8 @@ pub fn check(world: World, options: Options) -> LocalFuture<Result<String, Strin
 
 async fn ask(world: &World, options: &Options) -> Result<String, String> {
     let client = super::kubeconfig::client().await;
-    let client = client.map_err(|error| format!("no way to a Kubernetes API server: {error}"))?;
+    let client =
+        client.map_err(|error| format!("cannot connect to a Kubernetes API server: {error}"))?;
     for namespace in super::run::scopes(options) {
         let namespace = namespace.as_deref();
         is_served::<Cluster>(&client, namespace).await?;
@@ -34,7 +35,7 @@ async fn ask(world: &World, options: &Options) -> Result<String, String> {
     let get = async || {
         let found = leases.get_opt(&options.lease).await;
         let found = found.map_err(|error| format!("lease {}: {error}", options.lease))?;
-        found.ok_or_else(|| format!("nobody has ever held the lease {}", options.lease))
+        found.ok_or_else(|| format!("no operator has acquired the lease {}", options.lease))
     };
     // Whether it is renewed is seen by its change: clocks of two machines may differ.
     let first = get().await?;
@@ -45,10 +46,10 @@ async fn ask(world: &World, options: &Options) -> Result<String, String> {
         let lease = get().await?;
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.clone());
         if let Some(holder) = holder.filter(|_| version(&lease) != version(&first)) {
-            return Ok(format!("{holder} leads"));
+            return Ok(format!("{holder} is the leader"));
         }
     }
-    Err(format!("nobody renews the lease {}", options.lease))
+    Err(format!("no operator is renewing the lease {}", options.lease))
 }
 
 async fn is_served<K>(client: &Client, namespace: Option<&str>) -> Result<(), String>

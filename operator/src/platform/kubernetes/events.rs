@@ -76,7 +76,7 @@ impl Events {
                 secondary: None,
             };
             if let Err(error) = self.recorder.publish(&sent, &reference).await {
-                tracing::debug!(%error, resource = %event.about, "an Event could not be told");
+                tracing::debug!(%error, resource = %event.about, "cannot publish an Event");
             }
             clock.sleep(BETWEEN).await;
         }

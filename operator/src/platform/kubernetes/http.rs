@@ -70,7 +70,7 @@ pub(super) async fn serve(listener: TcpListener, window: Window) {
             "/readyz",
             get(async move || match is_ready.load(Ordering::Relaxed) {
                 true => (StatusCode::OK, "ready\n"),
-                false => (StatusCode::SERVICE_UNAVAILABLE, "the watches have not shown all yet\n"),
+                false => (StatusCode::SERVICE_UNAVAILABLE, "waiting for watches to sync\n"),
             }),
         )
         .route(
@@ -84,7 +84,7 @@ pub(super) async fn serve(listener: TcpListener, window: Window) {
             }),
         );
     if let Err(error) = axum::serve(listener, router).await {
-        tracing::error!(%error, "the HTTP listener has ended");
+        tracing::error!(%error, "the HTTP listener failed");
     }
 }
 

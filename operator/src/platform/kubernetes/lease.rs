@@ -109,13 +109,13 @@ pub(super) async fn keep(client: Client, namespace: &str, name: &str, me: &str, 
             looked = turn(client.clone(), namespace, name, me, &mut seen, tenure) => {
                 looked.map_err(|error| error.to_string())
             }
-            () = clock.sleep(ANSWER_MAX) => Err(format!("no answer within {ANSWER_MAX:?}")),
+            () = clock.sleep(ANSWER_MAX) => Err(format!("no response within {ANSWER_MAX:?}")),
         };
         match looked {
             Ok(()) => told.clear(),
             Err(error) if error == told => {}
             Err(error) => {
-                tracing::warn!(error, "the lease could not be had");
+                tracing::warn!(error, "cannot acquire or renew the leader lease");
                 told = error;
             }
         }
@@ -166,7 +166,7 @@ pub(super) async fn turn(
     };
     note(seen, &written, tenure.world.clock.tick());
     if !tenure.holds() {
-        tracing::info!(lease = name, "this operator leads");
+        tracing::info!(lease = name, "acquired the leader lease");
     }
     tenure.until.set(before + WRITES_FOR);
     Ok(())
@@ -196,7 +196,7 @@ pub(super) async fn give_back(
     };
     spec.holder_identity = None;
     if let Err(error) = api.replace(name, &PostParams::default(), &lease).await {
-        tracing::debug!(%error, "the lease ends by itself");
+        tracing::debug!(%error, "cannot release the leader lease; it will expire");
     }
 }
 

@@ -60,6 +60,7 @@ fn is_silent(machine: &Node, since_ms: i64) -> bool {
 
 fn told(name: &str, error: &kube::Error) -> PlatformError {
     PlatformError::Forbidden(format!(
-        "{name}: {error}; hint: whether a machine is lost needs the rights to list nodes and to get persistentvolumes"
+        "{name}: {error}; hint: detecting lost nodes requires permission to list nodes and get \
+         persistentvolumes"
     ))
 }

@@ -156,17 +156,16 @@ pub fn metrics() -> Program {
     Program { name: "Operator", about: ABOUT, chapters }
 }
 
-const ABOUT: &str = "\
-Of several operators each tells of itself, on port 9644 of its pod; one of them leads, and does the work. What
-resources are like, all of them tell: take the `max`.
-
-A label `resource` reads as in logs: `Cluster shop/demo`.";
+const ABOUT: &str = "Each operator replica serves its own metrics on port 9644, and only the \
+                     leader reconciles.\nAll replicas report the state of resources, so aggregate \
+                     those metrics with `max`.\n\nThe `resource` label has the same format as in \
+                     logs: `Cluster shop/demo`.";
 
 const SECTIONS: &[Section<Seen>] = &[
     Section {
         title: "Resources",
         rows: rows! { Seen;
-            /// Clusters, Topics and ConsumerGroups that there are, by kind.
+            /// Number of Clusters, Topics and ConsumerGroups, by kind.
             Gauge operator_resources(kind) = |seen, to| {
                 for kind in Kind::ALL {
                     let count = seen.resources.iter().filter(|(key, _)| key.kind == kind).count();
@@ -174,15 +173,16 @@ const SECTIONS: &[Section<Seen>] = &[
                 }
             };
 
-            /// Resources that are not `Ready`, by kind and reason. One that was never looked at has the reason `New`.
+            /// Resources that are not `Ready`, by kind and reason. The reason is `New` until the
+            /// first reconcile.
             Gauge operator_resources_not_ready(kind, reason) = |seen, to| {
                 for ((kind, reason), count) in not_ready(&seen.resources) {
                     to.of(&[kind.as_str(), reason], count);
                 }
             };
 
-            /// 1 for each condition that is not as it should be: of Clusters any, of others that they are `Stalled`, or
-            /// behind their limits. At most 200, those of Clusters first.
+            /// 1 for each unhealthy condition: any condition of a Cluster, and `Stalled` or
+            /// `LagHealthy` of other resources. At most 200 series, Clusters first.
             Gauge operator_condition(resource, type, reason) = |seen, to| {
                 for (key, condition) in amiss(&seen.resources).take(NAMED_MAX) {
                     to.of(&[&key.to_string(), &condition.type_, &condition.reason], 1u64);
@@ -193,11 +193,11 @@ const SECTIONS: &[Section<Seen>] = &[
     Section {
         title: "Reconciling",
         rows: rows! { Seen;
-            /// 1 if this operator leads. Others wait until it is gone.
+            /// 1 if this operator replica is the leader, 0 if it is on standby.
             Gauge operator_leader() = |seen, to| to.value(u64::from(seen.leads));
 
-            /// Looks at resources, by kind and result: `settled`, it is as declared, or refused; `soon`, it is on its
-            /// way; `retry`, a step has failed, or the brokers do not answer.
+            /// Reconciles, by kind and result. `settled`: up to date or rejected. `soon`: in
+            /// progress. `retry`: a step failed or the brokers are unreachable.
             Counter operator_reconciles_total(kind, result) = |seen, to| {
                 for (kind, looks) in seen.kubernetes.counts.looks.borrow().iter() {
                     for (next, count) in &looks.by_result {
@@ -206,14 +206,15 @@ const SECTIONS: &[Section<Seen>] = &[
                 }
             };
 
-            /// Time that a look at a resource takes, with all that it does.
+            /// Duration of a reconcile, including its requests.
             Histogram operator_reconcile_duration_seconds(kind) = |seen, to| {
                 for (kind, looks) in seen.kubernetes.counts.looks.borrow().iter() {
                     to.histogram(&[kind.as_str()], &looks.took.read());
                 }
             };
 
-            /// When a look began that has gone on for half a minute, in seconds since 1970; the ten longest.
+            /// Unix start time of reconciles that have been running for over 30 seconds; the ten
+            /// oldest.
             Gauge operator_reconcile_start_time_seconds(resource) = |seen, to| {
                 let under_way = seen.kubernetes.counts.under_way.borrow();
                 let mut long: Vec<(&Key, &Now)> = under_way.iter().collect();
@@ -224,10 +225,10 @@ const SECTIONS: &[Section<Seen>] = &[
                 }
             };
 
-            /// Resources that have changed, or are due, and wait to be looked at; 0 if another operator leads.
+            /// Resources waiting to be reconciled; 0 on a standby replica.
             Gauge operator_queue_depth() = |seen, to| to.value(seen.queued);
 
-            /// Pods that were deleted while their broker ran, as by `--force`.
+            /// Pods that were force-deleted while their broker was running.
             Counter operator_forced_deletes_total() = |seen, to| {
                 to.value(seen.kubernetes.counts.forced_deletes.get());
             };
@@ -236,7 +237,8 @@ const SECTIONS: &[Section<Seen>] = &[
     Section {
         title: "Requests",
         rows: rows! { Seen;
-            /// Requests to the API server, by verb, resource and the answer's code; `none` if there was no answer.
+            /// Requests to the API server, by verb, resource and status code; `none` if there was
+            /// no response.
             Counter operator_api_requests_total(verb, resource, code) = |seen, to| {
                 for (asked, count) in seen.requests.counted() {
                     let code = asked.code.map_or("none".to_owned(), |code| code.to_string());
@@ -244,10 +246,11 @@ const SECTIONS: &[Section<Seen>] = &[
                 }
             };
 
-            /// Watches that have shown nothing yet: a right is missing, or a kind.
+            /// Watches that have not synced, usually because an RBAC permission or a CRD is
+            /// missing.
             Gauge operator_silent_watches() = |seen, to| to.value(seen.silent_watches);
 
-            /// Time until brokers have answered the operator, by API.
+            /// Latency of the operator's requests to brokers, by API.
             Histogram operator_broker_request_duration_seconds(api) = |seen, to| {
                 for (api, took) in seen.kubernetes.counts.asked.borrow().iter() {
                     to.histogram(&[api], &took.read());
@@ -258,17 +261,17 @@ const SECTIONS: &[Section<Seen>] = &[
     Section {
         title: "Process",
         rows: rows! { Seen;
-            /// 1, with the version that runs.
+            /// Always 1. The label is the running version.
             Gauge operator_build_info(version) = |_, to| to.of(&[env!("CARGO_PKG_VERSION")], 1u64);
 
-            /// Memory that is the operator's own now.
+            /// Resident memory of the operator.
             Gauge operator_resident_memory_bytes() = |seen, to| {
                 if let Some(usage) = &seen.usage {
                     to.value(usage.resident_bytes);
                 }
             };
 
-            /// CPU time that the operator took.
+            /// CPU time used by the operator.
             Counter operator_cpu_seconds_total() = |seen, to| {
                 if let Some(usage) = &seen.usage {
                     to.value(usage.cpu.as_secs_f64());

@@ -206,8 +206,8 @@ impl Kubernetes {
             is_warning: true,
             reason: ClusterReason::ForcedDelete.as_str().to_owned(),
             message: format!(
-                "{pod} was deleted while it ran, as by --force: it handed nothing over; hint: without --force it waits until \
-                 the others can do without it"
+                "{pod} was force-deleted while running, without a controlled shutdown; hint: \
+                 without --force, a broker waits until it is safe to stop"
             ),
         });
     }
@@ -271,7 +271,7 @@ fn pod_of(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
 fn awaited(rendered: &render::Rendered) -> Option<String> {
     let names = rendered.missing.join(", ");
     (!names.is_empty())
-        .then(|| format!("the address of listener {names} is awaited: it is Kubernetes' to give"))
+        .then(|| format!("waiting for Kubernetes to assign an address to listener {names}"))
 }
 
 /// Why nothing can be made of this Cluster's name.
@@ -280,8 +280,8 @@ fn bad_name(cluster: &Cluster) -> Option<String> {
     let is_label = name.len() <= render::NAME_MAX && !name.contains('.');
     (!is_label).then(|| {
         format!(
-            "the name {name} cannot be that of pods: it may have {} letters, digits and hyphens; hint: make \
-             a Cluster with a shorter name",
+            "the name {name} cannot be used for pods: it must have at most {} letters, digits and \
+             hyphens; hint: create a Cluster with a shorter name",
             render::NAME_MAX
         )
     })
@@ -412,7 +412,9 @@ impl Platform for Kubernetes {
             // A look may take minutes where brokers do not answer. What it found is not said of the next one of this
             // name: a new Cluster would wait for the disks of the one before.
             if self.resources().get(&key).is_none_or(|it| it.meta().uid.as_ref() != uid) {
-                return Err(PlatformError::Failed(format!("{key} was deleted meanwhile")));
+                return Err(PlatformError::Failed(format!(
+                    "{key} was deleted during the reconcile"
+                )));
             }
             let written = self.writer.status(resource).await?;
             // The watch tells it too, later; until then the next pass would write it again.

@@ -207,8 +207,8 @@ pub(super) fn without_gaps(cluster: &Cluster, cache: &Cache) -> (Cluster, Option
         Some(there) if declared.start > there.end || declared.end < there.start => {
             let least = (there.start - (declared.end - declared.start)).max(0);
             gap = Some(format!(
-                "ordinals.start: {} is declared, and the pods of {set} have the ordinals {} to {}: others would be \
-                 between; hint: {least} to {}",
+                "ordinals.start: {} would leave a gap, because the pods of {set} have the \
+                 ordinals {} to {}; hint: use {least} to {}",
                 declared.start,
                 there.start,
                 there.end - 1,
@@ -293,15 +293,16 @@ pub(super) fn with_free_ids(
     possible.spec.node_pools.retain(|new| {
         let Some(old) = in_the_way(new) else { return true };
         waits = Some(format!(
-            "the pool {} waits until {} nodes have left whose ids or name it has: those of the pool {} from id {} on, \
-             which is declared no more",
+            "the pool {} is waiting for {} nodes with the same ids or pool name to be removed: \
+             they belong to the former pool {} with firstId {}",
             new.name, old.replicas, old.name, old.first_id
         ));
         false
     });
     match waits {
         Some(waits) if possible.spec.node_pools.is_empty() => Err(format!(
-            "{waits}; nobody else could take over what they hold; hint: make a pool of another name and another firstId"
+            "{waits}; no other pool can take over their data; hint: add a pool with a different \
+             name and firstId"
         )),
         waits => Ok((possible, waits)),
     }
@@ -473,7 +474,7 @@ fn failure(pod: &Value) -> Option<(u8, BrokerFailure)> {
         // A hint may follow it.
         let error = said.lines().rev().find(|line| line.starts_with(REFUSES));
         let said = error.or(said.lines().last()).unwrap_or_default();
-        let why = format!("{name} ends again and again: {said}");
+        let why = format!("{name} is crash-looping: {said}");
         // What a broker refuses it says before it ends; that is the person's to mend.
         return Some(match said.strip_prefix(REFUSES) {
             Some(refused) => (4, BrokerFailure::InvalidConfig(format!("{name}: {refused}"))),
@@ -482,7 +483,7 @@ fn failure(pod: &Value) -> Option<(u8, BrokerFailure)> {
     }
     if let Some(unscheduled) = unscheduled(pod) {
         let why = unscheduled["message"].as_str().unwrap_or_default();
-        return Some((1, BrokerFailure::Starting(format!("{name} has no node yet: {why}"))));
+        return Some((1, BrokerFailure::Starting(format!("{name} is not scheduled yet: {why}"))));
     }
     None
 }

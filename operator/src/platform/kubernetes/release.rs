@@ -36,7 +36,8 @@ pub fn release(world: World, options: Options) -> LocalFuture<Result<usize, Stri
 
 async fn let_go(world: &World, options: &Options) -> Result<usize, String> {
     let client = super::kubeconfig::client().await;
-    let client = client.map_err(|error| format!("no way to a Kubernetes API server: {error}"))?;
+    let client =
+        client.map_err(|error| format!("cannot connect to a Kubernetes API server: {error}"))?;
     let tenure = Tenure::new(world.clone());
     let Options { namespace, lease, identity, .. } = options;
     let may_write: Rc<dyn Fn() -> bool> = match take_lease(&client, options, &tenure).await? {
@@ -80,8 +81,9 @@ async fn take_lease(client: &Client, options: &Options, tenure: &Tenure) -> Resu
         if waited > PATIENCE.max(DURATION) {
             let holder = seen.holder.unwrap_or_default();
             return Err(format!(
-                "{holder} holds the lease {namespace}/{lease} and works; hint: stop it first, for example with \
-                 kubectl -n {namespace} scale deployment --all --replicas=0"
+                "{holder} is still running and holds the lease {namespace}/{lease}; hint: stop it \
+                 first, for example with kubectl -n {namespace} scale deployment --all \
+                 --replicas=0"
             ));
         }
         tenure.world().clock.sleep(EVERY).await;

@@ -43,7 +43,7 @@ pub struct Options {
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// There is no way to an API server.
-    #[error("no way to a Kubernetes API server: {0}")]
+    #[error("cannot connect to a Kubernetes API server: {0}")]
     NoCluster(String),
     /// The address of probes and metrics cannot be had.
     #[error("cannot listen on {0}: {1}")]
@@ -141,7 +141,7 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         tasks.push(spawn_local(http::serve(listener, window)));
         tasks.push(spawn_local(answering));
     }
-    tracing::info!(namespaces = ?options.namespaces, "the operator runs");
+    tracing::info!(namespaces = ?options.namespaces, "operator started");
     let work = async {
         kubernetes.is_openshift.set(is_openshift(&client, &*world.clock).await);
         conduct(&world, &kubernetes, &woken, &tenure, watches).await;
@@ -165,7 +165,7 @@ async fn is_openshift(client: &Client, clock: &dyn Clock) -> bool {
             Ok(found) => return found.groups.iter().any(|group| group.name == GROUP),
             // OpenShift lets everybody ask.
             Err(kube::Error::Api(status)) if status.code == 403 => return false,
-            Err(error) => tracing::debug!(%error, "the API server does not say yet what it serves"),
+            Err(error) => tracing::debug!(%error, "API discovery failed; retrying"),
         }
         clock.sleep(PAUSE).await;
     }

@@ -219,7 +219,7 @@ fn what_is_not_ours_is_not_touched() {
         assert_eq!(found["spec"]["ports"], json!([{ "port": 80 }]));
         let ready = bench.condition("Ready");
         assert!(
-            ready.starts_with("False InvalidSpec there is a Service demo-bootstrap"),
+            ready.starts_with("False InvalidSpec Service demo-bootstrap already exists"),
             "{ready}"
         );
         // Its owner takes it away.
@@ -236,7 +236,7 @@ fn what_was_an_earlier_clusters_is_awaited_and_what_is_nobodys_is_adopted() {
         bench.declare(&three());
         bench.settle().await;
         let ready = bench.condition("Ready");
-        assert!(ready.contains("of an earlier Cluster of this name"), "{ready}");
+        assert!(ready.contains("belongs to an earlier Cluster of this name"), "{ready}");
         bench.server.put(Watched::Service, service("demo-brokers", None, &ours()));
         bench.settle().await;
         let found = bench.server.object(Watched::Service, "demo-brokers").expect("it is there");
@@ -382,7 +382,7 @@ fn a_pool_is_not_replaced_by_one_of_its_own_ids() {
         assert_eq!(bench.server.object(Watched::StatefulSet, "demo-new"), None);
         assert_eq!(bench.server.object(Watched::StatefulSet, "demo"), None);
         let ready = bench.condition("Ready");
-        assert!(ready.starts_with("False InvalidSpec the pool new waits"), "{ready}");
+        assert!(ready.starts_with("False InvalidSpec the pool new is waiting"), "{ready}");
     });
 }
 

@@ -37,7 +37,11 @@ impl Kubernetes {
                 Ok(()) => {}
                 // Its StorageClass does not allow it, or a quota, or a webhook. Another size is another question.
                 Err(PlatformError::Forbidden(why) | PlatformError::Invalid(why)) => {
-                    tracing::warn!(resource = %named(&claim), error = why, "a volume cannot grow");
+                    tracing::warn!(
+                        resource = %named(&claim),
+                        error = why,
+                        "cannot expand a volume"
+                    );
                     let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
                     let until = self.world.clock.tick() + REFUSED_FOR;
                     self.cannot_grow.borrow_mut().insert(uid.to_owned(), (size.clone(), until));
@@ -130,8 +134,8 @@ pub(super) fn smaller_than_declared(cluster: &Cluster, cache: &Cache) -> Option<
     let small = small_claims(cluster, cache);
     let Some(claim) = small.first() else { return still_growing(cluster, cache) };
     Some(format!(
-        "storage.size: {} is declared and the claim {} asks for {}; hint: volumes grow if their StorageClass allows it \
-         (allowVolumeExpansion)",
+        "storage.size is {}, but the claim {} requests {}; hint: expansion requires \
+         allowVolumeExpansion in the StorageClass",
         cluster.spec.storage.size.0,
         claim["metadata"]["name"].as_str().unwrap_or_default(),
         asked_for(claim).unwrap_or_default(),
@@ -146,8 +150,8 @@ fn still_growing(cluster: &Cluster, cache: &Cache) -> Option<String> {
         let name = claim["metadata"]["name"].as_str()?;
         is_smaller.then(|| {
             format!(
-                "the volume of the claim {name} has {} of {asked}; hint: `kubectl describe pvc {name}` tells what its storage \
-                 driver waits for",
+                "the volume of the claim {name} has {} of the requested {asked}; hint: see \
+                 `kubectl describe pvc {name}` for the state of the expansion",
                 has.0
             )
         })
@@ -184,9 +188,9 @@ pub(super) fn left_behind(cluster: &Cluster, cache: &Cache) -> Option<String> {
     }
     let names = formed.iter().filter_map(|claim| claim["metadata"]["name"].as_str());
     Some(format!(
-        "{} volumes hold what an earlier Cluster of this name had, and no broker that is declared would get one: {}; \
-         hint: delete this Cluster and declare its brokers as they were (replicas, ordinals, nodePools), or delete these \
-         claims, with all that is on them",
+        "{} volumes hold data of an earlier Cluster of this name, but no broker in the spec would \
+         use them: {}; hint: recreate this Cluster with the earlier replicas, ordinals and \
+         nodePools, or delete these claims and their data",
         formed.len(),
         names.take(NAMED_MAX).collect::<Vec<_>>().join(", "),
     ))

@@ -185,7 +185,7 @@ pub(super) async fn follow(
                         kind = watched.names().2,
                         namespace,
                         error,
-                        "a watch has broken off"
+                        "watch failed; retrying"
                     );
                     told = error;
                 }

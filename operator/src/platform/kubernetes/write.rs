@@ -239,8 +239,9 @@ impl Writer {
     fn api(&self, object: &Value) -> Result<Api<DynamicObject>, PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
         let watched = Watched::ALL.into_iter().find(|it| it.names().2 == kind);
-        let watched =
-            watched.ok_or_else(|| PlatformError::Failed(format!("{kind} is none of our kinds")))?;
+        let watched = watched.ok_or_else(|| {
+            PlatformError::Failed(format!("{kind} is not a kind that the operator manages"))
+        })?;
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
         Ok(Api::namespaced_with(self.client.clone(), namespace, &resource(watched)))
     }
@@ -271,13 +272,14 @@ fn taken(object: &Value, found: &Value) -> PlatformError {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     match cluster(found) {
         Some(of) if cluster(object) == Some(of) => PlatformError::Failed(format!(
-            "{kind} {name} is of an earlier Cluster of this name, and is being removed"
+            "{kind} {name} belongs to an earlier Cluster of this name and is being removed"
         )),
         Some(of) => PlatformError::Invalid(format!(
-            "{kind} {name} is the Cluster {of}'s; hint: give this one another name, or its pool"
+            "{kind} {name} belongs to the Cluster {of}; hint: rename this Cluster or its pool"
         )),
         None => PlatformError::Invalid(format!(
-            "there is a {kind} {name} that Klamm did not make; hint: remove it, or give the Cluster another name"
+            "{kind} {name} already exists and is not managed by Klamm; hint: remove it, or give \
+             the Cluster another name"
         )),
     }
 }
@@ -293,11 +295,12 @@ pub(super) fn named(object: &Value) -> String {
 fn told(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
     match error {
         kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(format!(
-            "{kind} {name}: {}; hint: the operator's Role lacks a right, or a quota is spent",
+            "{kind} {name}: {}; hint: check the operator's RBAC permissions and the namespace's \
+             resource quotas",
             status.message
         )),
         kube::Error::Api(status) if is_malformed(status) => PlatformError::Invalid(format!(
-            "{kind} {name}: {}; hint: look for a mistake in the Cluster's template",
+            "{kind} {name}: {}; hint: check the Cluster's template",
             status.message
         )),
         kube::Error::Api(status) => {

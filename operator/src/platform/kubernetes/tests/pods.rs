@@ -168,7 +168,7 @@ fn ordinals_that_are_far_away_are_refused_and_nobody_is_disturbed() {
         assert_eq!(pods(&bench), (json!(0), json!(3)));
         let ready = bench.condition("Ready");
         assert!(ready.starts_with("False InvalidSpec ordinals.start: 4"), "{ready}");
-        assert!(ready.ends_with("hint: 0 to 3"), "{ready}");
+        assert!(ready.ends_with("hint: use 0 to 3"), "{ready}");
         // Who is there stays until it has left.
         bench.declare(&with(json!({ "ordinals": { "start": 3 } })));
         bench.settle().await;

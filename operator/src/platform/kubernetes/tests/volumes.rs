@@ -41,7 +41,7 @@ fn volumes_that_no_declared_broker_would_get_are_not_passed_over() {
         assert_eq!(bench.server.object(Watched::StatefulSet, "demo-a"), None);
         let ready = bench.condition("Ready");
         assert!(ready.starts_with("False InvalidSpec 1 volumes hold"), "{ready}");
-        assert!(ready.contains("would get one: data-demo-0; hint:"), "{ready}");
+        assert!(ready.contains("would use them: data-demo-0; hint:"), "{ready}");
         // As they were.
         bench.declare(&three());
         bench.settle().await;
@@ -83,7 +83,7 @@ fn volumes_grow_as_declared_and_those_that_may_not_are_told_of_and_asked_now_and
         bench.server.put(Watched::Claim, has("1Gi"));
         bench.settle().await;
         let told = bench.condition("StoragePending");
-        assert!(told.contains("data-demo-0 has 1Gi of 2Gi"), "{told}");
+        assert!(told.contains("data-demo-0 has 1Gi of the requested 2Gi"), "{told}");
         bench.server.put(Watched::Claim, has("2Gi"));
         bench.settle().await;
         assert_eq!(bench.condition("StoragePending"), "");
