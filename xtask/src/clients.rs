@@ -8,18 +8,18 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-/// Tell the order story in real clients, and print a table of client × line.
+/// Run the order-processing scenario with real clients and print the results per client.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Only these clients: kafka-go, franz-go, java, python, node, kcat.
     clients: Vec<String>,
-    /// Against Apache Kafka instead: what fails there is no fault of ours.
+    /// Run against Apache Kafka instead, as a control.
     #[arg(long)]
     control: bool,
     /// Also kill the server (kill -9) that many times under load.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     kills: u32,
-    /// Who sends while the server is killed: java, franz-go or python.
+    /// The client that produces while the server is killed: java, franz-go or python.
     #[arg(long, default_value = "java")]
     sender: String,
 }

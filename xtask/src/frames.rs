@@ -6,13 +6,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// Send mutated frames to a broker, and print per API how many were read.
+/// Fuzz a broker with mutated requests and print how many were parsed, per API.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How many frames.
+    /// Number of requests to send.
     #[arg(long, default_value_t = 1_000_000)]
     count: u64,
-    /// Which ones: the same seed gives the same frames.
+    /// Random seed. The same seed produces the same requests.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Instead, record what six clients and Kafka's tools send, into e2e/fixtures/frames.txt.

@@ -17,23 +17,23 @@ const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The user that pods run as, and everybody else.
 const PASSWD: &str = "root:x:0:0:root:/:/sbin/nologin\nklamm:x:65532:65532:klamm:/:/sbin/nologin\n";
 
-/// Build the image that pods run, as an archive.
+/// Build the container image as an archive.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// What the image is called [default: klamm:0.1.0, or klamm-orders-go:0.1.0].
+    /// Image name [default: klamm:0.1.0, or klamm-orders-go:0.1.0].
     #[arg(long)]
     name: Option<String>,
-    /// The image of the client that the README shows (`examples/orders-go`), and not that of Klamm.
+    /// Build the image of the example client (`examples/orders-go`) instead.
     #[arg(long)]
     example: bool,
-    /// Where the archive goes [default: target/NAME-ARCH.tar].
+    /// Output file [default: target/NAME-ARCH.tar].
     #[arg(short, long)]
     output: Option<PathBuf>,
-    /// For which machines.
+    /// Target architecture.
     #[arg(long, default_value = "amd64", value_parser = ["amd64", "arm64"])]
     arch: String,
-    /// With which of cargo's profiles; `shipped` is smaller and takes longer, `dev` is for tests: the binary that they
-    /// use anyway, beside the libraries that it loads.
+    /// Cargo profile. `shipped` is smaller but slower to build. `dev` packages the binary that the
+    /// tests use, with its shared libraries.
     #[arg(long, default_value = "shipped", value_parser = ["shipped", "release", DEV])]
     profile: String,
 }

@@ -31,7 +31,7 @@ use clap::{Parser, Subcommand};
 
 use programs::Passed;
 
-/// The project's own commands.
+/// Development tasks for Klamm.
 #[derive(Parser)]
 #[command(name = "cargo xtask")]
 struct Cli {
@@ -42,20 +42,24 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Codegen(codegen::Args),
-    /// Check the house rules: layers, sizes, names, handlers, dependencies.
+    /// Check the repository conventions: layers, sizes, names, handlers, dependencies.
     Tidy,
-    /// Run all that a pull request must pass, or some stages of it.
+    /// Run the checks that a pull request must pass, or selected stages.
     Test(suite::Args),
-    /// Compare Klamm with Apache Kafka, in one run; a quiet machine, root and 30 GB of disk are needed.
+    /// Benchmark Klamm against Apache Kafka. Requires an idle machine, root and 30 GB of disk.
     Bench(Passed),
     Clients(clients::Args),
-    /// Kill brokers while keys of a compacted topic are updated, beside Apache Kafka; each key must have its newest value.
+    /// Kill brokers while a compacted topic is updated and check that each key keeps its latest
+    /// value. Compares with Apache Kafka.
     Compaction(Passed),
-    /// Ask a real Prometheus, which watches three brokers under load, all that dashboards and alerts ask; draw it.
+    /// Run all dashboard and alert queries against a Prometheus that scrapes three brokers under
+    /// load, and render the dashboards.
     Dashboards(Passed),
-    /// Try what is promised on a real Kubernetes: the testbed of `e2e/kube`, or the one that kubectl reaches.
+    /// Run the end-to-end tests on Kubernetes: the `e2e/kube` testbed or the current kubectl
+    /// context.
     E2e(Passed),
-    /// Harm one broker of three under load, and print how long acknowledgements paused, beside Apache Kafka.
+    /// Fail one of three brokers under load and measure the pause in acknowledgements. Compares
+    /// with Apache Kafka.
     Failover(Passed),
     Frames(frames::Args),
     Image(image::Args),
@@ -63,23 +67,24 @@ enum Command {
     Conformance(Passed),
     /// Run tests of librdkafka by number; by default 0077, for compacted topics. Needs root.
     Librdkafka(Passed),
-    /// Tell what `/metrics` costs with 10,000 partitions and 1,000 groups; a quiet machine is needed.
+    /// Measure the cost of `/metrics` with 10,000 partitions and 1,000 groups. Requires an idle
+    /// machine.
     Metrics(Passed),
     Mutants(mutants::Args),
-    /// Harm three brokers while clients send and read, and judge what the clients saw; root is needed.
+    /// Inject faults into three brokers under load and check the clients' history. Requires root.
     Nemesis(Passed),
-    /// Create thousands of partitions on three brokers, kill one of them, and print how long all takes.
+    /// Create thousands of partitions on three brokers, kill one broker, and time each step.
     Partitions(Passed),
-    /// Kill all brokers at once under load; their machines may lose power with them; root is needed.
+    /// Kill all brokers at once under load, optionally with simulated power loss. Requires root.
     Power(Passed),
-    /// Do what README says in a fresh clone; every order must arrive.
+    /// Run the README's commands in a fresh clone and check that every order arrives.
     Readme(readme::Args),
     /// Tier a topic to SeaweedFS and restore from it. Needs `weed` (conda-forge: seaweedfs).
     Seaweedfs(Passed),
     /// Run many simulator seeds with an optimized build. The first build is slow.
     #[command(alias = "storm")]
     Simulate(Passed),
-    /// Compare reads of old segments from a bucket with reads from disks; root and 20 GB of disk are needed.
+    /// Compare remote reads with local disk reads. Requires root and 20 GB of disk.
     Tiers(Passed),
 }
 

@@ -29,18 +29,18 @@ use crate::suite::command;
 
 /// Where the patches are, from the root.
 const PATCHES: &str = "crates/sim/mutants";
-/// Break the broker on purpose, one patch at a time; the storm must notice each.
+/// Apply known bugs one patch at a time and check that the simulator or tests catch each.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Only these, by their files' names without the ending; all of them if none is named.
+    /// Mutants to run, by file name without the extension. Defaults to all.
     mutants: Vec<String>,
-    /// Seeds in which a mutant must be caught.
+    /// Number of seeds within which a mutant must be caught.
     #[arg(long, default_value_t = 1000)]
     seeds: u64,
-    /// Seeds at a time.
+    /// Number of seeds to run in parallel.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
-    /// Where those that were caught are written, and those of this code taken from.
+    /// File that records caught mutants. Those already caught for this code are skipped.
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
 }

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Passed {
-    /// For the program: `--help` tells what it takes.
+    /// Arguments for the program; `--help` lists them.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) arguments: Vec<String>,
 }

@@ -26,10 +26,10 @@ const GROUPS: [&str; 3] = ["inventory-service", "notification-service", "analyti
 /// What to try.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// On the testbed's Kubernetes, and not on this machine alone.
+    /// Run on the Kubernetes testbed.
     #[arg(long)]
     kubernetes: bool,
-    /// The archive of an image that is built already; kubectl's plugin is then what `KLAMM_BIN` names.
+    /// Use this prebuilt image archive, and `KLAMM_BIN` as the kubectl plugin.
     #[arg(long, value_name = "FILE", requires = "kubernetes")]
     image: Option<PathBuf>,
 }

@@ -16,10 +16,10 @@ use anyhow::{Context, Result, bail};
 pub(crate) struct Args {
     /// Only these stages: format, lint, tidy, build, unit, storm, clients, kubernetes. Without any: all.
     stages: Vec<String>,
-    /// Storm seeds to run.
+    /// Number of simulator seeds to run.
     #[arg(long, default_value_t = 60)]
     seeds: u64,
-    /// Storm seeds to run with three brokers.
+    /// Number of simulator seeds to run with three brokers.
     #[arg(long, default_value_t = 60)]
     cluster_seeds: u64,
 }

@@ -21,11 +21,11 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-/// Writes the wire messages from Kafka's message specifications.
+/// Generate the wire messages from Kafka's message specifications.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Write nothing; fail if what is checked in differs. Skipped when the jars cannot be had, unless
-    /// CI=true.
+    /// Only check that the generated code is up to date. Skipped if the Kafka jars are unavailable,
+    /// unless CI=true.
     #[arg(long)]
     check: bool,
 }
