@@ -11,6 +11,7 @@ mod plugin;
 mod process;
 mod processes;
 mod proxies;
+mod repair;
 mod seeing;
 mod settings;
 mod up;

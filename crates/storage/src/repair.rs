@@ -138,7 +138,7 @@ impl<'a> Repair<'a> {
                     }
                     Ok(seen) => {
                         (position, offset, epoch) =
-                            (scan.position(), scan.next_offset(), seen.header.leader_epoch)
+                            (scan.position(), scan.next_offset(), seen.header.leader_epoch);
                     }
                     Err(Ending::Bad(problem)) => break problem,
                     Err(Ending::End) if offset >= end || (!is_dense && next_base.is_some()) => {

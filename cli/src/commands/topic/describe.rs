@@ -73,8 +73,9 @@ async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
         Failure::new(format!("topic {} does not exist", args.topic))
             .hint("list topics with `klamm topic list`, or create one with `klamm topic create`")
     })?;
-    let of: BTreeSet<_> =
-        topic.partitions.keys().map(|index| TopicPartition::new(&args.topic, *index)).collect();
+    // A partition without a leader has no offsets to report.
+    let led = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
+    let of: BTreeSet<_> = led.map(|(index, _)| TopicPartition::new(&args.topic, *index)).collect();
     let starts = admin.list_offsets(OffsetAt::Earliest, &of, Isolation::Uncommitted).await?;
     let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
     let resource = ConfigResource::Topic(args.topic.clone());
