@@ -1,13 +1,11 @@
 //! ConsumerGroups: what they show, and resets that are carried out exactly once.
 
-mod model;
-
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use crate::model::{Fault, ModelGroup, ModelTopic, Place, at, ready, run, settle};
 use crds::ConsumerGroupStatus;
 use crds::consumer_group::{GroupState, ResetPhase};
-use model::{Fault, ModelGroup, ModelTopic, Place, at, ready, run, settle};
 use operator::Reconciler;
 use operator::kafka::Partition;
 

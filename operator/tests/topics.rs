@@ -1,11 +1,9 @@
 //! Topics, from YAML to the brokers: created, grown, corrected, refused, adopted, deleted by policy.
 
-mod model;
-
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use model::{Fault, ModelTopic, Place, at, run, settle};
+use crate::model::{Fault, ModelTopic, Place, at, run, settle};
 use operator::Reconciler;
 use operator::reconcile::LOOKS_MAX;
 
@@ -373,7 +371,7 @@ fn more_brokers_than_fit_run_as_many_as_fit() {
     let all = place.resources.borrow();
     let Some(crds::Resource::Cluster(cluster)) = all.values().next() else { panic!("a Cluster") };
     let status = cluster.status.clone().unwrap_or_default();
-    assert_eq!(model::ready(&status.conditions), "False NotEnoughBrokers");
+    assert_eq!(crate::model::ready(&status.conditions), "False NotEnoughBrokers");
     assert_eq!((status.replicas, status.ready_replicas), (1, 1));
     assert_eq!(place.running.borrow().values().map(|it| it.count).sum::<i32>(), 1);
 }

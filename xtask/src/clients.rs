@@ -45,18 +45,22 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     }
     let scratch = tempfile::tempdir()?;
     let report = scratch.path().join("report.jsonl");
-    let mut tests = vec!["--test", "clients"];
-    let filters: Vec<String> =
-        args.clients.iter().map(|name| name.replace('-', "_") + "_tells").collect();
+    let mut tests = vec!["--test", "processes"];
+    let filters: Vec<String> = args
+        .clients
+        .iter()
+        .map(|name| format!("clients::{}_tells", name.replace('-', "_")))
+        .collect();
     let mut told = Ok(());
     if args.kills == 0 || !args.clients.is_empty() {
         tests.extend(["--", "--test-threads=1", "--nocapture"]);
         tests.extend(filters.iter().map(String::as_str));
+        tests.extend(filters.is_empty().then_some("clients::"));
         told = cargo(root, args, &report, &tests);
         print(&report)?;
     }
     if args.kills > 0 {
-        let kills = ["--test", "kill9", "--", "--nocapture"];
+        let kills = ["--test", "processes", "--", "kill9::", "--nocapture"];
         told = told.and(cargo(root, args, &report, &kills));
     }
     told

@@ -25,7 +25,15 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     if args.record {
         cargo.args(["run", "--quiet", "-p", "e2e", "--bin", "record-frames"]);
     } else {
-        cargo.args(["test", "--quiet", "--workspace", "--test", "mutated_frames", "--"]);
+        cargo.args([
+            "test",
+            "--quiet",
+            "--workspace",
+            "--test",
+            "processes",
+            "--",
+            "mutated_frames::",
+        ]);
         cargo.arg("--nocapture");
     }
     cargo.env("KLAMM_E2E_FRAMES", args.count.to_string());

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 /// What to run.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Only these stages: format, lint, tidy, build, unit, storm, clients, kubernetes. Without any: all.
+    /// Only these stages: format, lint, tidy, codegen, build, unit, storm, clients, kubernetes. Without any: all.
     stages: Vec<String>,
     /// Number of simulator seeds to run.
     #[arg(long, default_value_t = 60)]
@@ -45,6 +45,11 @@ const STAGES: &[Stage] = &[
     Stage { name: "format", needs: &["cargo"], run: format },
     Stage { name: "lint", needs: &["cargo"], run: lint },
     Stage { name: "tidy", needs: &["git"], run: |root, _| crate::tidy::run(root) },
+    Stage {
+        name: "codegen",
+        needs: &["cargo", "java", "mvn"],
+        run: |_, _| crate::codegen::run(&crate::codegen::Args { check: true }),
+    },
     Stage { name: "build", needs: &["cargo"], run: build },
     Stage { name: "unit", needs: &["cargo", "java", "mvn"], run: unit },
     Stage { name: "storm", needs: &["cargo"], run: storm },
@@ -159,14 +164,10 @@ pub(crate) fn build_binaries(root: &Path) -> Result<()> {
 }
 
 fn unit(root: &Path, _: &Args) -> Result<()> {
-    test(root, r#"[ "$CARGO_PKG_NAME" = e2e ] || exec "$0" "$@""#, &[])
-}
-
-/// Builds all tests as [`build_binaries`] does, and has the shell run those that it wants: `$0`, of `$CARGO_PKG_NAME`.
-fn test(root: &Path, run: &str, arguments: &[&str]) -> Result<()> {
+    // A runner skips the tests of the `clients` stage: excluding their package would change the dependencies' features.
+    let run = r#"case "${0##*/}" in processes-*) ;; *) exec "$0" "$@" ;; esac"#;
     let runner = format!("target.'cfg(all())'.runner = ['sh', '-c', '''{run}''']");
-    let test = ["test", "--workspace", "--config", &runner];
-    command(root, "cargo", &[&test[..], arguments].concat())
+    command(root, "cargo", &["test", "--workspace", "--config", &runner])
 }
 
 fn storm(root: &Path, args: &Args) -> Result<()> {
@@ -182,13 +183,12 @@ fn storm(root: &Path, args: &Args) -> Result<()> {
 }
 
 fn clients(root: &Path, _: &Args) -> Result<()> {
-    // These wait half of the time or more; the others measure, and have the machine to themselves.
-    let run = r#"
-        [ "$CARGO_PKG_NAME" = e2e ] || exit 0
-        case "${0##*/}" in clients-* | kafka_tools-* | seeing-*) threads=2 ;; *) threads=1 ;; esac
-        exec "$0" --test-threads=$threads "$@"
-    "#;
-    test(root, run, &["--tests"])
+    // These mostly wait. The others measure time or memory, and run alone.
+    const CONCURRENT: [&str; 4] = ["clients::", "compatibility::", "kafka_tools::", "seeing::"];
+    let test = ["test", "--workspace", "--test", "processes", "--"];
+    command(root, "cargo", &[&test[..], &["--test-threads=2"], &CONCURRENT].concat())?;
+    let others = CONCURRENT.map(|module| ["--skip", module]).concat();
+    command(root, "cargo", &[&test[..], &["--test-threads=1"], &others].concat())
 }
 
 /// The scenarios that every change is tried with, by the binary that the other stages use.

@@ -3,14 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::harness::{House, NOW_MS, now, small};
 use engine::Offset;
 use engine::log::LogConfig;
-use harness::{House, NOW_MS, now, small};
 use proptest::prelude::*;
 use storage::FlushJob;
 use world::simulated::{HostId, Simulation, SimulationOptions};
@@ -156,7 +154,7 @@ impl Run {
             }
             Op::Read { from, max_bytes } => {
                 let from = self.model.at(from);
-                let got = harness::records_of(&self.house.read(from, max_bytes).unwrap());
+                let got = crate::harness::records_of(&self.house.read(from, max_bytes).unwrap());
                 let expected = self.model.records(from);
                 assert_eq!(got.is_empty(), expected.is_empty());
                 let got: Vec<_> = got.into_iter().filter(|(offset, _)| *offset >= from).collect();

@@ -2,12 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
+use crate::harness::{House, NOW_MS, now, partition, records_of, small};
 use bytes::BytesMut;
 use engine::log::{AdmitError, LogConfig, SequenceError};
 use engine::{LeaderEpoch, Now};
-use harness::{House, NOW_MS, now, partition, records_of, small};
 use storage::{AppendError, ReadError, TimestampQuery, detached};
 use wire::record::{
     BatchBuilder, Codec, ControlType, EndMarker, HEADER_LEN, NewRecord, TimestampType, batch,
@@ -18,7 +16,7 @@ use world::{Disk, OpenMode};
 #[test]
 fn an_idle_partition_has_no_file() {
     let house = House::new(small());
-    let log = house.dir.create(&partition(), harness::TOPIC_ID, house.config.clone());
+    let log = house.dir.create(&partition(), crate::harness::TOPIC_ID, house.config.clone());
     assert_eq!(log.open_files(), 0);
     assert!(!house.disk.exists(&house.folder()));
 }

@@ -2,17 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::harness::bucket::{Bucket, read};
+use crate::harness::keys::{append, begin, compact, keys_of, newest};
+use crate::harness::{House, NOW_MS, now, small};
 use engine::log::{LogConfig, Tiering};
 use engine::tier::Tier;
 use engine::{Now, Offset};
-use harness::bucket::{Bucket, read};
-use harness::keys::{append, begin, compact, keys_of, newest};
-use harness::{House, NOW_MS, now, small};
 use storage::{Read, ReadError, ReadRequest};
 use wire::record::Codec;
 

@@ -2,20 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::harness::keys::{
+    KEYS_BYTES, append, begin, begin_within, carry_out, compact, keys_of, newest, records,
+};
+use crate::harness::{House, NOW_MS, now, records_of, small};
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::{LeaderEpoch, Now, Offset};
-use harness::keys::{
-    KEYS_BYTES, append, begin, begin_within, carry_out, compact, keys_of, newest, records,
-};
-use harness::{House, NOW_MS, now, records_of, small};
 use storage::{CompactError, FileRead, Read, ReadError, ReadRequest};
 use wire::record::{Batch, BatchBuilder, Codec, ControlType, EndMarker, batch, thin};
 use world::disk::{DirEntry, LockGuard, Space};

@@ -2,14 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::harness::{House, NOW_MS, last_log, now, small};
 use engine::LeaderEpoch;
 use engine::log::LogConfig;
-use harness::{House, NOW_MS, last_log, now, small};
 use storage::AppendError;
 use world::OpenMode;
 use world::real::RealDisk;

@@ -2,13 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::path::PathBuf;
 
+use crate::harness::{House, NOW_MS, filled, last_log, now, small};
 use engine::LeaderEpoch;
 use engine::log::LogConfig;
-use harness::{House, NOW_MS, filled, last_log, now, small};
 use world::simulated::{Simulation, SimulationOptions};
 
 #[test]

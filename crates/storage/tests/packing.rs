@@ -2,10 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
+use crate::harness::{House, NOW_MS};
 use engine::log::{AdmitError, LogConfig};
-use harness::{House, NOW_MS};
 use storage::AppendError;
 use wire::record::{BatchBuilder, Batches, Codec, NewRecord, Packing};
 

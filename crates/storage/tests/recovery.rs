@@ -2,17 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::harness::{House, NOW_MS, TOPIC_ID, filled, last_log, now, partition, small};
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::log::producers::{PRODUCER_BYTES, PRODUCERS_MIN};
 use engine::{LeaderEpoch, Now, TopicPartition};
-use harness::{House, NOW_MS, TOPIC_ID, filled, last_log, now, partition, small};
 use storage::{Checkpoint, LogDir, OpenError, PartitionLog, ReadError};
 use world::OpenMode;
 use world::real::RealDisk;

@@ -2,17 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-mod harness;
-
 use std::io::IoSlice;
 
+use crate::harness::bucket::{Bucket, read_all, with_chunks};
+use crate::harness::{House, NOW_MS, now, small};
 use bytes::Bytes;
 use engine::log::admit::Origin;
 use engine::log::{LogConfig, Tiering};
 use engine::tier::Entry;
 use engine::{LeaderEpoch, Now, Offset};
-use harness::bucket::{Bucket, read_all, with_chunks};
-use harness::{House, NOW_MS, now, small};
 use storage::{Behind, Inspection, ReadError, ReadRequest, TimestampFound};
 use wire::record::{BatchBuilder, ControlType, EndMarker};
 use world::OpenMode;

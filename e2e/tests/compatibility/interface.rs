@@ -14,7 +14,7 @@ use e2e::server::klamm_binary;
 use e2e::{ask, cache};
 use serde_json::Value;
 
-use crate::{fixture, recorded_checkout};
+use super::{fixture, recorded_checkout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const JSON_COMMANDS: [&str; 13] = [

@@ -10,7 +10,7 @@ use e2e::cache;
 use e2e::cluster::{Cluster, Machine, Product, Spec};
 use e2e::process::until;
 
-use crate::{fixture, recorded_checkout};
+use super::{fixture, recorded_checkout};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];

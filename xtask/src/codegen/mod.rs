@@ -27,7 +27,7 @@ pub(crate) struct Args {
     /// Only check that the generated code is up to date. Skipped if the Kafka jars are unavailable,
     /// unless CI=true.
     #[arg(long)]
-    check: bool,
+    pub(crate) check: bool,
 }
 
 /// The files of one generated folder, by their path below it.

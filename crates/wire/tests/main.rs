@@ -1,0 +1,5 @@
+//! The generated codec and its visitors. The tests share one executable, because each one costs a link.
+
+mod api_versions;
+mod versions;
+mod visitors;

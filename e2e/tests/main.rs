@@ -1,0 +1,17 @@
+//! Real processes and real clients. The tests share one executable, because each one costs a link.
+
+mod bad_input;
+mod bucket;
+mod clients;
+mod compatibility;
+mod failover;
+mod kafka_features;
+mod kafka_tools;
+mod kill9;
+mod limits;
+mod log_format;
+mod mutated_frames;
+mod nemesis;
+mod racks;
+mod scaling;
+mod seeing;
