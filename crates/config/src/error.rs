@@ -1,5 +1,7 @@
 //! What is wrong with a key or a value, and what to do about it.
 
+use strsim::levenshtein as edits;
+
 use crate::settings::Scope;
 
 /// Why a setting is refused.
@@ -119,21 +121,6 @@ fn nearest(key: &str, known: impl Iterator<Item = &'static str>) -> Option<&'sta
         .min()
         .filter(|(edits, candidate)| edits * 3 < candidate.len())
         .map(|(_, candidate)| candidate)
-}
-
-/// How many letters must be inserted, removed or replaced to make `a` of `b` (Levenshtein).
-fn edits(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

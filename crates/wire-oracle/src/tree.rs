@@ -4,6 +4,7 @@
 //! JSON leaves out is not in the version or holds its default: the bytes tell.
 
 use anyhow::{Context, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 /// A value as `{:?}` prints it.
@@ -79,21 +80,8 @@ fn same_number(ours: &str, theirs: &serde_json::Number) -> bool {
     }
 }
 
-/// Base64 with padding, as Jackson writes binary values.
 fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for chunk in bytes.chunks(3) {
-        let mut bits = 0u32;
-        for at in 0..3 {
-            bits = (bits << 8) | u32::from(chunk.get(at).copied().unwrap_or(0));
-        }
-        for at in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * at) & 63) as usize];
-            out.push(if at > chunk.len() { '=' } else { digit.into() });
-        }
-    }
-    out
+    BASE64_STANDARD.encode(bytes)
 }
 
 struct Parser<'a> {
