@@ -1,4 +1,4 @@
-# The public host's checks: the same command as on a laptop, and macOS for `klamm up`.
+# Runs the full test suite on Linux, and the unit tests on macOS for `klamm up`.
 name: ci
 on:
   push: { branches: [main] }
@@ -13,14 +13,13 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: "17" }
-      - uses: actions/setup-go@v5
-        with: { go-version: "1.26" }
-      - uses: actions/setup-node@v4
-        with: { node-version: "20" }
-      - run: sudo apt-get update && sudo apt-get install -y kcat maven
-      - run: bash .ci/run
+      - uses: ./.github/actions/setup
+        with: { cache: test }
+      # Network namespaces, cgroups and the Kubernetes testbed need root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run
+      - name: Make the cache readable
+        if: always()
+        run: sudo chown -R "$USER" ~/.cache/klamm ~/.cargo
   laptop:
     runs-on: macos-15
     timeout-minutes: 60
@@ -33,3 +32,4 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: EmbarkStudios/cargo-deny-action@v2
+      - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7

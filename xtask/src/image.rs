@@ -43,7 +43,8 @@ const DEV: &str = "dev";
 
 impl Default for Args {
     fn default() -> Self {
-        let (arch, profile) = ("amd64".into(), "release".into());
+        let arch = if std::env::consts::ARCH == "aarch64" { "arm64" } else { "amd64" };
+        let (arch, profile) = (arch.into(), "release".into());
         Self { name: None, example: false, output: None, arch, profile }
     }
 }

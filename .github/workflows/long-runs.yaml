@@ -1,0 +1,35 @@
+# Checks that take too long for a pull request. Each night uses new simulator seeds.
+name: long-runs
+on:
+  schedule: [{ cron: "17 2 * * *" }]
+  workflow_dispatch:
+permissions: { contents: read }
+jobs:
+  run:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: simulate
+            arguments: --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - name: nemesis
+            arguments: --runs 5 --seed ${{ github.run_number }}0
+          - { name: mutants, arguments: "" }
+          - { name: conformance, arguments: "" }
+          - { name: seaweedfs, arguments: "" }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+        with: { cache: long-runs }
+      - if: matrix.name == 'seaweedfs'
+        run: |
+          "$CONDA/bin/conda" create --yes --override-channels --channel conda-forge --prefix "$RUNNER_TEMP/weed" seaweedfs=4.18
+          echo "$RUNNER_TEMP/weed/bin" >> "$GITHUB_PATH"
+      # Network namespaces, cgroups and the Kubernetes testbed need root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run ${{ matrix.name }} ${{ matrix.arguments }}
+      - name: Make the cache readable
+        if: always()
+        run: sudo chown -R "$USER" ~/.cache/klamm ~/.cargo
