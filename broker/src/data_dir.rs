@@ -154,7 +154,8 @@ impl DataDir {
         disk.create_dir_all_synced(path).map_err(failed)?;
         let lock = lock(disk, path)?;
         let file = path.join(IDENTITY);
-        let (cluster_id, directory) = if disk.exists(&file) {
+        let has_copy = disk.exists(&path.join(IDENTITY_COPY)) && LogDir::was_used(disk, path);
+        let (cluster_id, directory) = if disk.exists(&file) || has_copy {
             let identity = Identity::read(disk, path, &file)?;
             identity.check(path, node, cluster_id)?;
             // It would vote again in terms in which it has voted, or form a cluster without topics.
@@ -214,9 +215,9 @@ fn restore_identity(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let (file, copy) =
         (path.join(IDENTITY), disk.read(&path.join(IDENTITY_COPY)).unwrap_or_default());
     if let Some(text) = sealed::unseal(&copy)
-        && disk.read(&file)? != text.as_bytes()
+        && (!disk.exists(&file) || disk.read(&file)? != text.as_bytes())
     {
-        tracing::warn!(path = %file.display(), "file is corrupt or was edited; restoring its copy");
+        tracing::warn!(path = %file.display(), "file is missing, corrupt or edited; restoring its copy");
         disk.write_atomic(&file, text.as_bytes())?;
     }
     Ok(())

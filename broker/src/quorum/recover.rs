@@ -85,6 +85,8 @@ pub struct Found {
     pub partitions: usize,
     /// Those of them that this broker does not have whole: without their own brokers nobody leads them.
     pub not_whole_here: usize,
+    /// Whether the metadata log is corrupt or truncated, so that its latest changes are lost.
+    pub is_log_damaged: bool,
 }
 
 /// A data directory from which a cluster may be recovered. Nobody else uses it as long as this lives.
@@ -127,7 +129,11 @@ impl Recovery {
         let voter = Voter { directory: data_dir.directory, ..known.unwrap_or_default() };
         let changed_ms = changed_ms(disk, &folder).map_err(failed(&folder))?;
         let partitions = || state.image.topics().flat_map(|topic| &topic.partitions);
+        let log = read(disk, &folder, Kind::Log)?;
+        let synced = super::synced::read(disk, &folder.join(Kind::Synced.name()));
         let found = Found {
+            is_log_damaged: last.index + 1 < synced
+                || log.is_some_and(|(bytes, path)| scan(&bytes, &path).is_err()),
             cluster_id: data_dir.cluster_id.clone(),
             node: node.0,
             version: state.version - history.first_version().min(state.version),
@@ -264,10 +270,7 @@ fn changed_ms(disk: &dyn Disk, folder: &Path) -> io::Result<i64> {
 /// The log up to its first corrupt entry.
 fn readable_entries(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
     match scan(bytes, path) {
-        Err(StoreError::DamagedEntry { index, position, .. }) => {
-            tracing::warn!(index, "corrupt metadata entry: it and all later changes will be lost");
-            scan(&bytes.slice(..position), path)
-        }
+        Err(StoreError::DamagedEntry { position, .. }) => scan(&bytes.slice(..position), path),
         scanned => scanned,
     }
 }

@@ -225,7 +225,7 @@ impl Tiers {
             Err(BucketError::NotFound(_)) => Err(BucketError::Refused(format!(
                 "{topic}-{} was uploaded up to offset {} but has no usable manifest; hint: restore \
                  the object {}, or create an object named {marker} to restore the partition empty \
-                 and delete its remaining objects",
+                 and delete its remaining objects (both names are relative to klamm.tier.bucket)",
                 id.index,
                 known.end,
                 key(id, &known.name())

@@ -38,7 +38,7 @@ pub(crate) async fn keep_state(shared: Arc<Shared>) {
         match shared.tiers.write_state(&shared, &state).await {
             Ok(()) => kept = Some(state.version),
             Err(error) => {
-                tracing::debug!(%error, "cannot upload the cluster metadata snapshot; will retry")
+                tracing::debug!(%error, "cannot upload the cluster metadata snapshot; will retry");
             }
         }
     }

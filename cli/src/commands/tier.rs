@@ -120,8 +120,9 @@ async fn verify(admin: &Admin, wanted: &[String]) -> Result<(), Failure> {
         0 => output::line(format_args!("{segments} segments ({size}) are intact")),
         _ => Err(Failure::new(format!("{damaged} of {segments} segments ({size}) are damaged"))
             .hint(
-                "restore these objects from a bucket version or a backup, or skip them with `klamm \
-             topic trim`",
+                "the leader uploads a segment again if its disk still has it, so verify again in a \
+                 minute; restore the rest from a bucket version or a backup, or give up their \
+                 records with `klamm topic trim`",
             )),
     }
 }

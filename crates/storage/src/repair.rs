@@ -50,8 +50,8 @@ pub struct Damage {
     pub offsets: Range<Offset>,
     /// What is wrong.
     pub problem: String,
-    /// The leader epoch of the batch before.
-    epoch: i32,
+    /// What is written in place of the bytes.
+    replacement: Vec<u8>,
 }
 
 /// A planned repair. Holds the data directory's lock.
@@ -133,10 +133,8 @@ impl<'a> Repair<'a> {
                 Scan::new(&*file, position, len, offset..limit, Depth::Checksums).dense(is_dense);
             let problem = loop {
                 match scan.step()? {
-                    Ok(seen) if self.has_wrong_epoch(&seen.header) => {
-                        break "wrong leader epoch".to_owned();
-                    }
                     Ok(seen) => {
+                        self.damage.extend(self.wrong_epoch(base, position, &seen.header));
                         (position, offset, epoch) =
                             (scan.position(), scan.next_offset(), seen.header.leader_epoch);
                     }
@@ -150,18 +148,23 @@ impl<'a> Repair<'a> {
             let resumed = next_valid_batch(&*file, position + 1..len, offset..limit)?;
             let (next_position, next_offset) = resumed.unwrap_or((len, end.max(offset)));
             let (bytes, offsets) = (position..next_position, offset..next_offset);
-            self.damage.push(Damage { segment: base, bytes, offsets, problem, epoch });
+            let replacement = self.gaps(&offsets, epoch)?;
+            self.damage.push(Damage { segment: base, bytes, offsets, problem, replacement });
             (position, offset) = (next_position, next_offset);
         }
     }
 
-    /// The checksum does not cover the epoch. Above the recovery point, the epoch file may be out of date.
-    fn has_wrong_epoch(&self, header: &Header) -> bool {
-        header.base_offset < self.checkpoint.recovery_point
-            && self
-                .epochs
-                .epoch_of(header.base_offset)
-                .is_some_and(|it| it.0 != header.leader_epoch)
+    /// The checksum does not cover the leader epoch, so a wrong one is corrected without loss. Above the recovery point,
+    /// the epoch file may be out of date.
+    fn wrong_epoch(&self, segment: Offset, position: u64, header: &Header) -> Option<Damage> {
+        let (found, expected) = (header.leader_epoch, self.epochs.epoch_of(header.base_offset)?.0);
+        (header.base_offset < self.checkpoint.recovery_point && found != expected).then(|| Damage {
+            segment,
+            bytes: position + 12..position + 16,
+            offsets: 0..0,
+            problem: format!("leader epoch {found}, expected {expected}"),
+            replacement: expected.to_be_bytes().into(),
+        })
     }
 
     /// Rewrites the damaged segments. Each original stays beside its replacement as `*.log.damaged`. Blocks.
@@ -182,7 +185,7 @@ impl<'a> Repair<'a> {
             let mut position = 0;
             for one in damage {
                 append_range(&*from, position..one.bytes.start, &*to)?;
-                to.write_all_at(&[IoSlice::new(&self.gaps(one)?)], to.len()?)?;
+                to.write_all_at(&[IoSlice::new(&one.replacement)], to.len()?)?;
                 position = one.bytes.end;
             }
             append_range(&*from, position..from.len()?, &*to)?;
@@ -199,13 +202,13 @@ impl<'a> Repair<'a> {
     }
 
     /// One empty batch for each leader epoch among the lost offsets.
-    fn gaps(&self, damage: &Damage) -> io::Result<Vec<u8>> {
-        let (mut start, mut bytes) = (damage.offsets.start, Vec::new());
-        let boundaries = self.epochs.starts().iter().map(|it| it.start.min(damage.offsets.end));
-        for end in boundaries.chain([damage.offsets.end]) {
+    fn gaps(&self, offsets: &Range<Offset>, epoch_before: i32) -> io::Result<Vec<u8>> {
+        let (mut start, mut bytes) = (offsets.start, Vec::new());
+        let boundaries = self.epochs.starts().iter().map(|it| it.start.min(offsets.end));
+        for end in boundaries.chain([offsets.end]) {
             if end > start {
                 let count = i32::try_from(end - start).map_err(io::Error::other)?;
-                let epoch = self.epochs.epoch_of(start).map_or(damage.epoch, |it| it.0);
+                let epoch = self.epochs.epoch_of(start).map_or(epoch_before, |it| it.0);
                 bytes.extend(thin::gap(start, count, epoch));
                 start = end;
             }

@@ -58,7 +58,8 @@ async fn prepare(cluster: &Cluster, nodes: &[i32]) -> Vec<(PathBuf, u64)> {
 }
 
 /// Runs `check` after each kind of harm to each file.
-fn for_each_file(nodes: &[i32], check: impl AsyncFn(&Cluster, &Path)) {
+#[expect(clippy::print_stdout, reason = "names the case that fails")]
+fn for_each_file(nodes: &[i32], check: &impl AsyncFn(&Cluster, &Path)) {
     let mut kinds = BTreeSet::new();
     for (round, harm) in (1..).zip([Harm::FlipNearEnd, Harm::FlipAnywhere, Harm::Halve]) {
         for index in 0.. {
@@ -107,7 +108,7 @@ async fn is_whole(cluster: &Cluster) {
 
 #[test]
 fn damage_to_any_file_of_one_of_three_replicas_loses_nothing() {
-    for_each_file(&NODES, async |cluster, _| {
+    for_each_file(&NODES, &async |cluster, _| {
         if cluster.start_failure(1).is_some() {
             cluster.wipe(1);
             cluster.start(1);
@@ -124,11 +125,13 @@ fn damage_to_any_file_of_one_of_three_replicas_loses_nothing() {
 
 #[test]
 fn damage_to_any_file_of_the_only_replica_is_harmless_or_reported_and_repairable() {
-    for_each_file(&[1], async |cluster, path| {
+    for_each_file(&[1], &async |cluster, path| {
         let world = || cluster.simulation.world(cluster.host(1));
         if cluster.start_failure(1).is_some() {
             let recovery = broker::Recovery::open(&world(), Path::new("/data"));
-            recovery.and_then(broker::Recovery::carry_out).expect("the hint works");
+            let recovery = recovery.expect("the hint works");
+            assert_eq!(recovery.found().is_log_damaged, path.ends_with("quorum.log"));
+            recovery.carry_out().expect("it is recovered");
             cluster.start(1);
             cluster.settle().await;
             let files = cluster.simulation.disk(cluster.host(1)).files();
@@ -169,9 +172,9 @@ fn a_missing_segment_or_directory_is_copied_again_and_deletes_nothing() {
             let (disk, path) =
                 (cluster.simulation.world(cluster.host(1)).disk, Path::new("/data").join(missing));
             if missing.ends_with(".log") {
-                disk.remove_file(&path).unwrap()
+                disk.remove_file(&path).unwrap();
             } else {
-                disk.remove_dir_all(&path).unwrap()
+                disk.remove_dir_all(&path).unwrap();
             }
             NODES.iter().for_each(|id| cluster.start(*id));
             cluster.simulation.sleep(Duration::from_secs(20)).await;
@@ -184,4 +187,24 @@ fn a_missing_segment_or_directory_is_copied_again_and_deletes_nothing() {
             is_whole(cluster).await;
         });
     }
+}
+
+#[test]
+fn a_missing_identity_and_a_wrong_leader_epoch_are_repaired_without_loss() {
+    run_with(5, &[], async |cluster| {
+        prepare(cluster, &[1]).await;
+        let (identity, dir) = (cluster.directory(1), Path::new("/data/orders-0"));
+        let world = cluster.simulation.world(cluster.host(1));
+        world.disk.remove_file(Path::new("/data/meta.properties")).unwrap();
+        let mut logs =
+            cluster.simulation.disk(cluster.host(1)).files().into_iter().map(|(path, _)| path);
+        let last =
+            logs.rfind(|it| it.starts_with(dir) && it.extension() == Some("log".as_ref())).unwrap();
+        cluster.simulation.disk(cluster.host(1)).rot(&last, 15, 6).unwrap();
+        Repair::plan(&*world.disk, dir).unwrap().remove_damage().unwrap();
+        cluster.start(1);
+        cluster.settle().await;
+        assert_eq!(cluster.directory(1), identity);
+        is_whole(cluster).await;
+    });
 }

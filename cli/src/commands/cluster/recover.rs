@@ -73,6 +73,12 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         Format::Json => output::json(&Row::from(found))?,
         Format::Text => show(found, world.clock.wall_ms())?,
     }
+    if found.is_log_damaged {
+        output::note(
+            "warning: the metadata log is damaged. Changes after the offset shown will be lost, and the \
+             directories of topics created since will be renamed to *-stray",
+        );
+    }
     if !args.accept_data_loss && !is_accepted(found)? {
         return Err(Failure::new("nothing was changed").hint(
             "restore the lost disks if you can; otherwise use --accept-data-loss on the broker \
