@@ -378,7 +378,7 @@ fn metadata(value: &Value) -> Vec<FieldError> {
             errors.push(FieldError::new("metadata.name", format!("is not valid: {name:?}")).hint(
                 "use at most 253 lower-case letters, digits, - and .; for other topic or group \
                  names, set spec.topicName or spec.groupId",
-            ))
+            ));
         }
         Some(_) => {}
     }

@@ -63,7 +63,7 @@ fn flags(binary: &Path, command: &str, names: &mut Names) -> Result<()> {
 fn json_keys(path: &str, value: &Value, names: &mut Names) {
     match value {
         Value::Array(items) => {
-            items.iter().for_each(|item| json_keys(&format!("{path}[]"), item, names))
+            items.iter().for_each(|item| json_keys(&format!("{path}[]"), item, names));
         }
         Value::Object(fields) => {
             for (key, value) in fields {

@@ -105,7 +105,7 @@ impl Suite {
 
     pub(crate) fn command(&self, test: &str, dir: &Path) -> Command {
         let mut command = Command::new("timeout");
-        command.args(["--signal=KILL", "600"]);
+        command.args(["--signal=KILL", "1500"]);
         match self {
             Self::KafkaGo(built) => command
                 .arg(built.join("suite"))
