@@ -43,26 +43,28 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Brokers that serve the Kafka protocol, their storage and their settings.
+        description: A cluster of Kafka-compatible brokers, with their storage and configuration.
         properties:
           spec:
-            description: What a person declares of a Cluster.
+            description: Desired state of a Cluster.
             properties:
               allowedNamespaces:
                 default:
                   from: Same
-                description: In which namespaces Topics and ConsumerGroups may name this Cluster.
+                description: Namespaces whose Topics and ConsumerGroups may reference this Cluster.
                 properties:
                   from:
                     default: Same
-                    description: Which.
+                    description: |-
+                      `Same`: only the Cluster's namespace. `All`: every namespace. `Names`: the Cluster's
+                      namespace and those in `names`.
                     enum:
                     - Same
                     - All
                     - Names
                     type: string
                   names:
-                    description: "Their names, with `from: Names`. The Cluster's own is always among them."
+                    description: "Namespaces allowed with `from: Names`. The Cluster's own is always allowed."
                     items:
                       maxLength: 63
                       minLength: 1
@@ -72,32 +74,36 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
               bootstrap:
-                description: "What a new Cluster begins with. It never changes. Left out: it is empty."
+                description: |-
+                  Initial data of a new Cluster. Immutable, except for `takeover`. By default the Cluster
+                  starts empty.
                 properties:
                   fromBucket:
                     description: |-
-                      What another Cluster has in the bucket of `tieredStorage`: its topics and settings, and its records as far as
-                      they were copied.
+                      Restores another Cluster's topics, settings and uploaded records from the bucket in
+                      `tieredStorage`.
                     properties:
                       clusterId:
-                        description: "Its id: the `clusterId` of its status, and of the object `owner` in the bucket."
+                        description: "Id of the source Cluster: its `status.clusterId`, also found in the bucket's `owner` object."
                         maxLength: 22
                         minLength: 22
                         pattern: ^[A-Za-z0-9_-]+$
                         type: string
                       mode:
                         default: TakeOver
-                        description: >-
-                          Whether this Cluster takes the place of the other one, or only shows what that
-                          has there.
+                        description: |-
+                          `TakeOver`: this Cluster becomes the bucket's owner and restores committed offsets; the
+                          source can no longer write to the bucket. `ReadOnly`: the source keeps the bucket and may
+                          keep running; this Cluster follows it, rejects writes and never modifies the bucket.
                         enum:
                         - TakeOver
                         - ReadOnly
                         type: string
                       takeover:
                         description: |-
-                          Only for a store that passes over the conditions of writes, and when the status asks for it: the `lifeId` of the
-                          other Cluster. Whoever writes it here says that none of its brokers will ever run again.
+                          The `lifeId` of the source Cluster. Setting it confirms that none of its brokers will run
+                          again. Required only if the object store ignores conditional writes, in which case the
+                          status gives the value.
                         maxLength: 22
                         minLength: 22
                         pattern: ^[A-Za-z0-9_-]+$
@@ -113,55 +119,60 @@ spec:
                   maxLength: 4096
                   type: string
                 description: >-
-                  Broker settings by Kafka's names, for example `log.retention.hours`. Values are
-                  strings.
+                  Broker settings by their Kafka names, for example `log.retention.hours`. Values
+                  are strings.
                 maxProperties: 256
                 type: object
               deletionProtection:
                 default: false
-                description: >-
-                  While true, the API server refuses to delete the Cluster (a policy of the chart
-                  `klamm-crds`).
+                description: |-
+                  If true, the API server rejects deletion of the Cluster. Enforced by an admission policy in
+                  the `klamm-crds` chart.
                 type: boolean
               disruption:
                 default:
                   nodeLossTimeout: 10m
                   pdb: true
-                description: What the cluster bears of evictions and lost nodes.
+                description: Handling of pod evictions and lost nodes.
                 properties:
                   nodeLossTimeout:
                     default: 10m
                     description: |-
-                      How long a broker waits for a machine that does not answer, before it gets a new volume on another one. Only where
-                      its volume is a part of that machine, and others have all that was on it.
+                      How long to wait for an unreachable node before its broker gets a new volume on another
+                      node. Applies only to node-local volumes whose data is fully replicated on other brokers.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
                   pdb:
                     default: true
-                    description: Whether a PodDisruptionBudget keeps evictions to one broker at a time.
+                    description: >-
+                      Whether to create a PodDisruptionBudget that limits evictions to one broker at
+                      a time.
                     type: boolean
                 type: object
               hibernated:
                 default: false
-                description: While true, no broker runs. Volumes stay, with all that is on them.
+                description: If true, all brokers are stopped. Their volumes and data are kept.
                 type: boolean
               image:
                 description: |-
-                  The container image of the brokers. Left out: the operator's own when the Cluster was made; a newer operator
-                  changes nothing and says `UpgradeAvailable`.
+                  Container image of the brokers. Defaults to the operator's image at the time the Cluster was
+                  created. Upgrading the operator does not change it, but sets the `UpgradeAvailable`
+                  condition.
                 maxLength: 512
                 minLength: 1
                 type: string
               listeners:
-                description: "Where clients connect. Left out: one listener `client` on port 9092, inside of Kubernetes."
+                description: >-
+                  Client listeners. Defaults to one `Internal` listener named `client` on port
+                  9092.
                 items:
-                  description: Where clients connect.
+                  description: A client listener.
                   properties:
                     advertisedHost:
                       description: |-
-                        The host that clients outside are told, with `{id}` for the broker's id. Left out: what Kubernetes says of the
-                        node or of the load balancer.
+                        Host advertised to external clients; `{id}` is replaced by the broker id. Defaults to the
+                        address of the node or load balancer.
                       maxLength: 253
                       minLength: 1
                       type: string
@@ -169,26 +180,30 @@ spec:
                       additionalProperties:
                         maxLength: 4096
                         type: string
-                      description: Annotations of the listener's Services, for the load balancer's maker.
+                      description: >-
+                        Annotations for the listener's Services, for example to configure load
+                        balancers.
                       maxProperties: 32
                       type: object
                     name:
-                      description: Its name; some that Klamm needs itself are taken.
+                      description: |-
+                        Name of the listener. Reserved names: bootstrap, brokers, connection, controller, forward,
+                        http and internal.
                       maxLength: 15
                       minLength: 1
                       pattern: ^[a-z][a-z0-9]*$
                       type: string
                     port:
-                      description: >-
-                        The port on which brokers listen, and that of the bootstrap Service. 9090, 9091
-                        and 9644 are taken.
+                      description: Port of the brokers and the bootstrap Service. 9090, 9091 and 9644 are reserved.
                       format: int32
                       maximum: 65535
                       minimum: 1024
                       type: integer
                     type:
                       default: Internal
-                      description: From where it can be reached.
+                      description: |-
+                        How the listener is exposed. `Internal`: inside Kubernetes only. `NodePort`: on node ports.
+                        `LoadBalancer`: through one load balancer per broker.
                       enum:
                       - Internal
                       - NodePort
@@ -204,31 +219,34 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               nodePools:
-                description: "Brokers of several makes, instead of `replicas`: each pool has its own number, roles and pods."
+                description: >-
+                  Groups of nodes, each with its own size, roles and pod template. Replaces
+                  `replicas`.
                 items:
-                  description: Brokers of one make.
+                  description: A group of identically configured nodes.
                   properties:
                     firstId:
-                      description: >-
-                        The id of the pool's first broker; the others' follow. Pools lie a hundred ids
-                        apart. It never changes.
+                      description: |-
+                        Base node id: each node's id is this plus its pod ordinal. Must differ by at least 100
+                        between pools. Immutable.
                       format: int32
                       maximum: 10000
                       minimum: 0
                       type: integer
                     name:
-                      description: The pool's name; pods are called CLUSTER-POOL-N. It never changes.
+                      description: Name of the pool. Its pods are named CLUSTER-POOL-N. Immutable.
                       maxLength: 15
                       minLength: 1
                       pattern: ^[a-z]([a-z0-9-]*[a-z0-9])?$
                       type: string
                     ordinals:
-                      description: "Which ordinals the pool's pods have; ids are counted on from `firstId`. Left out: they begin with 0."
+                      description: Numbering of the pool's pods. Starts at 0 by default.
                       properties:
                         start:
                           description: |-
-                            The first one. One more and `replicas` one less takes the first broker away; with as many `replicas` as before,
-                            a new last one comes in its place.
+                            First pod ordinal, as in a StatefulSet. To remove the first broker, increase it by one and
+                            decrease `replicas` by one. If `replicas` is unchanged, a new broker is added at the end to
+                            replace it.
                           format: int32
                           maximum: 10000
                           minimum: 0
@@ -237,35 +255,40 @@ spec:
                       - start
                       type: object
                     replicas:
-                      description: How many brokers of this make run.
+                      description: Number of nodes in the pool.
                       format: int32
                       maximum: 100
                       minimum: 1
                       type: integer
                     roles:
                       default: Combined
-                      description: What these nodes are. It never changes.
+                      description: |-
+                        Roles of the nodes. `Combined`: brokers, the first of which may also vote in the metadata
+                        quorum. `Broker`: brokers that never vote. `Controller`: voters that hold no partitions.
+                        Immutable.
                       enum:
                       - Combined
                       - Broker
                       - Controller
                       type: string
                     template:
-                      description: "What their pods have besides. Left out: the Cluster's `template`."
+                      description: Pod template overrides for the pool. Defaults to the Cluster's `template`.
                       properties:
                         affinity:
-                          description: "As in a pod. Left out: brokers prefer nodes without another broker of this Cluster."
+                          description: |-
+                            Affinity rules, as in a Pod spec. By default, brokers prefer nodes without another broker of
+                            this Cluster.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         annotations:
                           additionalProperties:
                             maxLength: 4096
                             type: string
-                          description: Further annotations. Those of Klamm win.
+                          description: Additional pod annotations. Klamm's own annotations take precedence.
                           maxProperties: 64
                           type: object
                         imagePullSecrets:
-                          description: Names of Secrets with which the image is pulled.
+                          description: Names of image pull Secrets.
                           items:
                             maxLength: 253
                             minLength: 1
@@ -277,7 +300,7 @@ spec:
                           additionalProperties:
                             maxLength: 4096
                             type: string
-                          description: Further labels. Those of Klamm win.
+                          description: Additional pod labels. Klamm's own labels take precedence.
                           maxProperties: 64
                           type: object
                         nodeSelector:
@@ -288,25 +311,27 @@ spec:
                           maxProperties: 32
                           type: object
                         priorityClassName:
-                          description: As in a pod.
+                          description: Name of the PriorityClass of the pods.
                           maxLength: 253
                           minLength: 1
                           type: string
                         resources:
-                          description: "CPU and memory. Left out: 250m and 512Mi are requested, and memory is limited to 2Gi."
+                          description: |-
+                            Compute resources. Defaults to requests of 250m CPU and 512Mi memory, and a memory limit of
+                            2Gi.
                           properties:
                             limits:
                               additionalProperties:
                                 maxLength: 4096
                                 type: string
-                              description: What may be used at most. Brokers size themselves by the memory.
+                              description: Resource limits. Brokers size their buffers and caches from the memory limit.
                               maxProperties: 16
                               type: object
                             requests:
                               additionalProperties:
                                 maxLength: 4096
                                 type: string
-                              description: What is set aside.
+                              description: Resource requests.
                               maxProperties: 16
                               type: object
                           type: object
@@ -320,14 +345,14 @@ spec:
                           minimum: 30
                           type: integer
                         tolerations:
-                          description: As in a pod.
+                          description: Tolerations, as in a Pod spec.
                           items:
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           maxItems: 32
                           type: array
                         topologySpreadConstraints:
-                          description: As in a pod.
+                          description: Topology spread constraints, as in a Pod spec.
                           items:
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
@@ -346,13 +371,14 @@ spec:
                 x-kubernetes-list-type: map
               ordinals:
                 description: |-
-                  Which ordinals the brokers' pods have, and so which ids. Left out: they begin with 0. With `nodePools` each pool
-                  has its own.
+                  Numbering of the broker pods, which determines their node ids. Starts at 0 by default. With
+                  `nodePools`, set it in each pool.
                 properties:
                   start:
                     description: |-
-                      The first one. One more and `replicas` one less takes the first broker away; with as many `replicas` as before,
-                      a new last one comes in its place.
+                      First pod ordinal, as in a StatefulSet. To remove the first broker, increase it by one and
+                      decrease `replicas` by one. If `replicas` is unchanged, a new broker is added at the end to
+                      replace it.
                     format: int32
                     maximum: 10000
                     minimum: 0
@@ -362,35 +388,37 @@ spec:
                 type: object
               paused:
                 default: false
-                description: While true, nothing is changed; the status is still written.
+                description: If true, the operator makes no changes but still updates the status.
                 type: boolean
               rack:
-                description: "Where brokers stand, so that a partition's replicas do not stand together. Left out: nobody knows."
+                description: |-
+                  Rack awareness, which spreads a partition's replicas across zones or regions. Disabled by
+                  default.
                 properties:
                   topologyKey:
                     default: topology.kubernetes.io/zone
-                    description: >-
-                      The label of the nodes that becomes each broker's `broker.rack`. Kubernetes
-                      1.35 or later tells it to pods.
+                    description: |-
+                      Node label used as each broker's `broker.rack`: the node's zone or its region. Requires
+                      Kubernetes 1.35 or later.
                     enum:
                     - topology.kubernetes.io/zone
                     - topology.kubernetes.io/region
                     type: string
                 type: object
               replicas:
-                description: How many brokers run. With `nodePools` it is left out.
+                description: Number of brokers. Must be omitted if `nodePools` is set.
                 format: int32
                 maximum: 256
                 minimum: 1
                 type: integer
               storage:
-                description: The disk of each broker.
+                description: Persistent storage for each broker.
                 properties:
                   onDelete:
                     default: Retain
-                    description: >-
-                      What happens to the volumes, and the records on them, when the Cluster is
-                      deleted.
+                    description: |-
+                      What happens to the volumes when the Cluster is deleted. `Retain` keeps them for reuse by a
+                      Cluster with the same name and namespace. `Delete` deletes them and their data.
                     enum:
                     - Retain
                     - Delete
@@ -398,19 +426,21 @@ spec:
                   onScaleDown:
                     default: Delete
                     description: |-
-                      What happens to the volume of a broker that is taken away because fewer are declared. It holds nothing that is not
-                      elsewhere.
+                      What happens to a broker's volume after a scale-down has moved its replicas to other
+                      brokers. `Retain` keeps the volume. `Delete` deletes it.
                     enum:
                     - Retain
                     - Delete
                     type: string
                   size:
-                    description: How much a broker may store, for example `10Gi`. It can grow, never shrink.
+                    description: Storage size per broker, for example `10Gi`. Can be increased but not decreased.
                     maxLength: 24
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     type: string
                   storageClassName:
-                    description: "The StorageClass of the volumes. It never changes. Left out: the default class."
+                    description: >-
+                      StorageClass of the volumes. Immutable. If omitted, the default StorageClass is
+                      used.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -418,21 +448,23 @@ spec:
                 - size
                 type: object
               template:
-                description: What the brokers' pods have besides.
+                description: Pod template overrides for the brokers.
                 properties:
                   affinity:
-                    description: "As in a pod. Left out: brokers prefer nodes without another broker of this Cluster."
+                    description: |-
+                      Affinity rules, as in a Pod spec. By default, brokers prefer nodes without another broker of
+                      this Cluster.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   annotations:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: Further annotations. Those of Klamm win.
+                    description: Additional pod annotations. Klamm's own annotations take precedence.
                     maxProperties: 64
                     type: object
                   imagePullSecrets:
-                    description: Names of Secrets with which the image is pulled.
+                    description: Names of image pull Secrets.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -444,7 +476,7 @@ spec:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: Further labels. Those of Klamm win.
+                    description: Additional pod labels. Klamm's own labels take precedence.
                     maxProperties: 64
                     type: object
                   nodeSelector:
@@ -455,25 +487,27 @@ spec:
                     maxProperties: 32
                     type: object
                   priorityClassName:
-                    description: As in a pod.
+                    description: Name of the PriorityClass of the pods.
                     maxLength: 253
                     minLength: 1
                     type: string
                   resources:
-                    description: "CPU and memory. Left out: 250m and 512Mi are requested, and memory is limited to 2Gi."
+                    description: |-
+                      Compute resources. Defaults to requests of 250m CPU and 512Mi memory, and a memory limit of
+                      2Gi.
                     properties:
                       limits:
                         additionalProperties:
                           maxLength: 4096
                           type: string
-                        description: What may be used at most. Brokers size themselves by the memory.
+                        description: Resource limits. Brokers size their buffers and caches from the memory limit.
                         maxProperties: 16
                         type: object
                       requests:
                         additionalProperties:
                           maxLength: 4096
                           type: string
-                        description: What is set aside.
+                        description: Resource requests.
                         maxProperties: 16
                         type: object
                     type: object
@@ -487,14 +521,14 @@ spec:
                     minimum: 30
                     type: integer
                   tolerations:
-                    description: As in a pod.
+                    description: Tolerations, as in a Pod spec.
                     items:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: As in a pod.
+                    description: Topology spread constraints, as in a Pod spec.
                     items:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
@@ -502,62 +536,65 @@ spec:
                     type: array
                 type: object
               tieredStorage:
-                description: |-
-                  Where old segments of topics go that are `tiered`, so that the brokers' disks need not keep them. Once it is there,
-                  it stays.
+                description: >-
+                  Object storage for the closed segments of tiered topics. Cannot be removed once
+                  set.
                 properties:
                   bucket:
                     description: |-
-                      Where old segments go: `s3://BUCKET/PREFIX`, or a folder that all brokers see, `file:///FOLDER`. No other Cluster
-                      may have the same. It never changes.
+                      Remote storage location: `s3://BUCKET/PREFIX`, or a directory shared by all brokers,
+                      `file:///FOLDER`. Must be unique to this Cluster. Immutable.
                     maxLength: 1024
                     minLength: 1
                     pattern: ^(s3://[^/\s@:]+(/\S*)?|file:///\S*)$
                     type: string
                   caConfigMap:
                     description: |-
-                      A ConfigMap in the Cluster's namespace whose `ca.crt` says who may vouch for the store. It may be changed at any
-                      time. Left out: whom the image trusts.
+                      A ConfigMap in the Cluster's namespace whose `ca.crt` holds the CA certificates to trust for
+                      the object store. Its content can change without a restart. Defaults to the image's trust
+                      store.
                     maxLength: 253
                     minLength: 1
                     type: string
                   credentials:
-                    description: "Who the brokers are to the store. Left out: what the machine's role, or the pods' environment, says."
+                    description: |-
+                      Credentials for the object store. Set exactly one field. If omitted, they come from the
+                      pod's environment or the node's instance role.
                     properties:
                       secretName:
                         description: |-
-                          A Secret in the Cluster's namespace with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. It may be changed at any
-                          time: the next request has the new ones.
+                          A Secret in the Cluster's namespace with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
+                          The keys can be rotated without a restart.
                         maxLength: 253
                         minLength: 1
                         type: string
                       serviceAccountName:
-                        description: >-
-                          The ServiceAccount that the brokers' pods run as, to which the cloud has given
-                          a role.
+                        description: A ServiceAccount for the broker pods that is bound to a cloud IAM role.
                         maxLength: 253
                         minLength: 1
                         type: string
                     type: object
                   enabledByDefault:
                     default: false
-                    description: Whether topics are tiered that do not say so themselves.
+                    description: Whether tiering is enabled for topics that do not configure it.
                     type: boolean
                   endpoint:
-                    description: >-
-                      The address of a store that is not Amazon's, for example
-                      `https://minio.storage.svc:9000`.
+                    description: |-
+                      Endpoint of an S3-compatible object store, for example `https://minio.storage.svc:9000`.
+                      Omit for Amazon S3.
                     maxLength: 512
                     minLength: 1
                     pattern: ^https?://\S+$
                     type: string
                   pathStyle:
                     description: |-
-                      Whether the bucket's name stands in the path of requests instead of the host's name. Left out: it does with
-                      `endpoint`.
+                      Whether to use path-style instead of virtual-hosted-style requests. Defaults to true if
+                      `endpoint` is set.
                     type: boolean
                   region:
-                    description: "The region of the bucket. Left out: what the machine says; with `endpoint`, `us-east-1`."
+                    description: |-
+                      Region of the bucket. Defaults to the instance's region, or to `us-east-1` if `endpoint` is
+                      set.
                     maxLength: 64
                     minLength: 1
                     type: string
@@ -565,13 +602,14 @@ spec:
                 - bucket
                 type: object
               upgrade:
-                description: How an upgrade of the brokers ends.
+                description: Controls when a broker upgrade is finalized.
                 properties:
                   finalizeAfter:
                     default: 24h
                     description: |-
-                      How long all brokers run a new version before it is final. Until then the way back is the image of before; from
-                      then on they may write what that cannot read. `Manual`: not before `klamm cluster finalize`.
+                      How long all brokers must run a new version before it is finalized, or `Manual` to wait for
+                      `klamm cluster finalize`. Until then you can roll back to the previous image. Afterwards,
+                      brokers may write data that it cannot read.
                     maxLength: 32
                     pattern: ^(Manual|([0-9]{1,9}(ms|s|m|h|d|w))+)$
                     type: string
@@ -581,28 +619,28 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .storage.size
-              message: must be more than nothing
+              message: must be greater than zero
               rule: quantity(self.storage.size).isGreaterThan(quantity('0'))
             - fieldPath: .storage.size
-              message: "cannot shrink; hint: make a new Cluster and move the topics"
+              message: "cannot shrink; hint: create a new Cluster and move the topics"
               rule: quantity(self.storage.size).compareTo(quantity(oldSelf.storage.size)) >= 0
             - fieldPath: .config
-              message: "holds a setting that follows from the Cluster itself (ids, roles, listeners, log directories); hint: leave it out"
+              message: "contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
               rule: "!has(self.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in self.config))"
             - fieldPath: .config
-              message: "says where old segments go; hint: tieredStorage does that"
+              message: "contains a tiered storage setting; hint: use tieredStorage instead"
               rule: "!has(self.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.endpoint', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.takeover'] .all(key, !(key in self.config))"
             - fieldPath: .tieredStorage
-              message: "keeps its bucket: what is there would be out of reach; hint: switch tiering off in each Topic, or make a new Cluster"
+              message: "cannot be removed or change its bucket: tiered data would become unreadable; hint: disable tiering in each Topic, or create a new Cluster"
               rule: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)"
             - fieldPath: .tieredStorage.credentials
-              message: names a Secret or a ServiceAccount, one of the two
+              message: must set exactly one of secretName and serviceAccountName
               rule: "!has(self.tieredStorage) || !has(self.tieredStorage.credentials) || has(self.tieredStorage.credentials.secretName) != has(self.tieredStorage.credentials.serviceAccountName)"
             - fieldPath: .bootstrap
-              message: "needs the bucket that it is to begin with; hint: tieredStorage says which"
+              message: "requires a bucket to restore from; hint: set tieredStorage"
               rule: "!has(self.bootstrap) || has(self.tieredStorage)"
             - fieldPath: .bootstrap
-              message: "never changes, but for takeover: a Cluster begins once; hint: make a new Cluster"
+              message: "is immutable, except for takeover; hint: create a new Cluster"
               rule: >-
                 has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) ||
                 (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId &&
@@ -610,68 +648,71 @@ spec:
                 == (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode
                 == 'ReadOnly')))
             - fieldPath: .storage.storageClassName
-              message: "never changes: volumes stay in their class; hint: make a new Cluster"
+              message: "is immutable; hint: create a new Cluster"
               rule: >-
                 has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) &&
                 (!has(self.storage.storageClassName) || self.storage.storageClassName ==
                 oldSelf.storage.storageClassName)
             - fieldPath: .replicas
-              message: "stands beside nodePools, of which each says how many it has; hint: leave it out"
+              message: "cannot be combined with nodePools; hint: set replicas in each pool"
               rule: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0"
             - fieldPath: .ordinals
-              message: "stands beside nodePools, of which each has its own; hint: leave it out"
+              message: "cannot be combined with nodePools; hint: set ordinals in each pool"
               rule: "!has(self.ordinals) || !has(self.nodePools) || size(self.nodePools) == 0"
             - fieldPath: .nodePools
-              message: "has one whose ids would reach those of another: ordinals.start and replicas come to more than 100; hint: make a new pool"
+              message: "ordinals.start plus replicas must not exceed 100, or node ids could overlap between pools; hint: create a new pool"
               rule: "!has(self.nodePools) || self.nodePools.all(pool, !has(pool.ordinals) || pool.ordinals.start + pool.replicas <= 100)"
             - fieldPath: .nodePools
-              message: "cannot come or go: its brokers would be other ones; hint: make a new Cluster"
+              message: "cannot be introduced or removed after creation; hint: create a new Cluster"
               rule: >-
                 (has(self.nodePools) && size(self.nodePools) > 0) == (has(oldSelf.nodePools) &&
                 size(oldSelf.nodePools) > 0)
             - fieldPath: .nodePools
-              message: has two whose firstId lie less than 100 apart
+              message: firstId values must be at least 100 apart
               rule: "!has(self.nodePools) || self.nodePools.all(one, self.nodePools.all(other, one.name == other.name || one.firstId + 100 <= other.firstId || other.firstId + 100 <= one.firstId))"
             - fieldPath: .nodePools
-              message: "has one whose firstId was another: it never changes; hint: make a new pool"
+              message: "firstId is immutable; hint: create a new pool"
               rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))"
             - fieldPath: .nodePools
-              message: "has one whose roles were others: they never change; hint: make a new pool"
+              message: "roles is immutable; hint: create a new pool"
               rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || ((has(new.roles) && new.roles == 'Broker') == (has(old.roles) && old.roles == 'Broker') && (has(new.roles) && new.roles == 'Controller') == (has(old.roles) && old.roles == 'Controller'))))"
             - fieldPath: .nodePools
-              message: "has none that may vote; hint: roles: Combined or Controller"
+              message: "must include a pool of controllers; hint: roles: Combined or Controller"
               rule: "!has(self.nodePools) || size(self.nodePools) == 0 || self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Broker')"
             - fieldPath: .nodePools
-              message: "has none that holds partitions; hint: roles: Combined or Broker"
+              message: "must include a pool of brokers; hint: roles: Combined or Broker"
               rule: "!has(self.nodePools) || size(self.nodePools) == 0 || self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Controller')"
             - fieldPath: .listeners
-              message: "has a port that is taken: 9090, 9091 and 9644 by Klamm itself, or by another listener"
+              message: must have unique ports; 9090, 9091 and 9644 are reserved
               rule: "!has(self.listeners) || self.listeners.all(one, !(one.port in [9090, 9091, 9644]) && self.listeners.all(other, one.name == other.name || one.port != other.port))"
             - fieldPath: .listeners
-              message: "has a name that Klamm needs itself: bootstrap, brokers, connection, controller, forward, http or internal"
+              message: "must not use a reserved name: bootstrap, brokers, connection, controller, forward, http or internal"
               rule: "!has(self.listeners) || self.listeners.all(it, !(it.name in ['bootstrap', 'brokers', 'connection', 'controller', 'forward', 'http', 'internal']))"
             - fieldPath: .allowedNamespaces.names
-              message: "is read with from: Names only"
+              message: "requires from: Names"
               rule: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'"
           status:
-            description: What Klamm says of a Cluster.
+            description: Observed state of a Cluster.
             nullable: true
             properties:
               brokers:
-                description: Each broker.
+                description: Status of each broker.
                 items:
-                  description: One broker.
+                  description: Status of a broker.
                   properties:
                     id:
                       description: The broker's node id.
                       format: int32
                       type: integer
                     pod:
-                      description: Its pod, on Kubernetes.
+                      description: Name of the broker's pod, on Kubernetes.
                       maxLength: 253
                       type: string
                     state:
-                      description: What it is doing.
+                      description: |-
+                        `Ready`: serving clients. `Starting`: opening logs or registering. `Down`: not running.
+                        `Leaving`: draining before removal. `Fenced`: kept stopped on request, with its pod and
+                        volume in place.
                       enum:
                       - Ready
                       - Starting
@@ -690,14 +731,14 @@ spec:
                 x-kubernetes-list-type: map
               clusterId:
                 description: >-
-                  The cluster's id. Once it is here, brokers with empty disks form no other
+                  The cluster id. Once it is set, brokers with empty disks do not form a new
                   cluster.
                 maxLength: 64
                 type: string
               conditions:
-                description: Claims about the Cluster; see the table of reasons in the reference.
+                description: Current conditions of the Cluster. The resource reference lists their reasons.
                 items:
-                  description: One claim about a resource, with its reason.
+                  description: One aspect of the resource's current state.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed, RFC 3339.
@@ -706,27 +747,27 @@ spec:
                       type: string
                     message:
                       default: ""
-                      description: Why, for a person, with the next step.
+                      description: Human-readable details, with a hint if action is needed.
                       maxLength: 4096
                       type: string
                     observedGeneration:
-                      description: The generation of the spec that this was said about.
+                      description: The `metadata.generation` that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, as one word of the kind's closed set.
+                      description: Machine-readable reason for the status.
                       maxLength: 64
                       minLength: 1
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: What is claimed, for example `Ready`.
+                      description: Type of the condition, for example `Ready`.
                       maxLength: 64
                       minLength: 1
                       type: string
@@ -742,9 +783,9 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               listeners:
-                description: Where clients connect.
+                description: Bootstrap addresses of each listener.
                 items:
-                  description: Where clients connect.
+                  description: Addresses of a listener.
                   properties:
                     bootstrap:
                       description: "`host:port` pairs for `bootstrap.servers`, separated by commas."
@@ -764,32 +805,32 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that this status is about.
+                description: The `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               readyReplicas:
                 default: 0
-                description: How many brokers serve.
+                description: Number of ready brokers.
                 format: int32
                 type: integer
               replicas:
                 default: 0
-                description: How many brokers exist.
+                description: Number of brokers.
                 format: int32
                 type: integer
               selector:
-                description: The labels of the brokers' pods, as a selector; for the scale subresource.
+                description: Label selector of the broker pods, for the scale subresource.
                 maxLength: 512
                 type: string
               upgrade:
-                description: An upgrade that is not final yet.
+                description: An upgrade that has not been finalized.
                 properties:
                   level:
-                    description: The feature level that is going to be final.
+                    description: The feature level to be finalized.
                     format: int32
                     type: integer
                   since:
-                    description: Since when all brokers have a version with that level, RFC 3339.
+                    description: Time since which all brokers have supported this level (RFC 3339).
                     format: date-time
                     maxLength: 40
                     type: string

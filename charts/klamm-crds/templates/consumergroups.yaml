@@ -52,13 +52,13 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A window onto a consumer group, and a journal of offset resets.
+        description: Reports the state and lag of a consumer group, and resets its offsets.
         properties:
           spec:
-            description: What a person declares of a ConsumerGroup.
+            description: Desired state of a ConsumerGroup.
             properties:
               clusterRef:
-                description: The Cluster that the group lives in. It never changes.
+                description: The Cluster that the group belongs to. Immutable.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -66,7 +66,7 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: The Cluster's namespace; the resource's own if left out.
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -75,75 +75,79 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: What happens to the group when this resource is deleted.
+                description: |-
+                  What happens when this resource is deleted. `Retain` keeps the group and its offsets.
+                  `DeleteGroup` deletes them once the group has no members.
                 enum:
                 - Retain
                 - DeleteGroup
                 type: string
               groupId:
-                description: The group's id in Kafka, if it is not the resource's name. It never changes.
+                description: The Kafka group id. Defaults to the resource's name. Immutable.
                 maxLength: 255
                 minLength: 1
                 type: string
               lag:
-                description: When the group's lag counts as unhealthy.
+                description: Thresholds for the `LagHealthy` condition.
                 properties:
                   critical:
-                    description: From this many records on, `LagHealthy` is false.
+                    description: Lag in records at which `LagHealthy` becomes false.
                     format: int64
                     minimum: 0
                     type: integer
                   stallAfter:
                     description: |-
-                      A lag that is not zero and whose committed offsets do not move for this long is a stall; `10m`
-                      if left out.
+                      A group with lag counts as stalled if its committed offsets do not advance for this long.
+                      Defaults to `10m`.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
                   warn:
-                    description: From this many records on, `LagHealthy` says `Warning`.
+                    description: Lag in records at which `LagHealthy` has the reason `Warning`.
                     format: int64
                     minimum: 0
                     type: integer
                 type: object
               paused:
                 default: false
-                description: While true, nothing is changed; the status is still written.
+                description: If true, the operator makes no changes but still updates the status.
                 type: boolean
               reset:
-                description: Moves the group's committed offsets, once per token.
+                description: Resets the group's committed offsets, once per token.
                 properties:
                   deadline:
-                    description: "How long `whenActive: Wait` waits for the members to leave; `1h` if left out."
+                    description: "How long `whenActive: Wait` waits for the members to leave. Defaults to `1h`."
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
                   dryRun:
                     default: false
-                    description: Shows the plan in the status, and moves nothing.
+                    description: If true, the plan is reported in the status and no offsets are changed.
                     type: boolean
                   mustExist:
                     default: true
                     description: |-
-                      Whether the group must exist. False creates committed offsets for a group that was never seen,
-                      and then needs `topics`.
+                      Whether the group must already exist. If false, offsets can be set for a new group, and
+                      `topics` is required.
                     type: boolean
                   outOfRange:
                     default: Clamp
-                    description: What happens when the target lies outside of the log.
+                    description: |-
+                      What to do if the target is out of range. `Clamp` uses the nearest valid offset. `Fail`
+                      rejects the reset.
                     enum:
                     - Clamp
                     - Fail
                     type: string
                   to:
-                    description: Where to.
+                    description: Target of the reset. Set exactly one field.
                     maxProperties: 1
                     minProperties: 1
                     properties:
                       ago:
-                        description: >-
-                          The first record not older than this, for example `2h`, counted from when the
-                          reset was seen.
+                        description: |-
+                          The first record no older than this duration, for example `2h`, measured from when the
+                          operator first saw the reset.
                         maxLength: 32
                         pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                         type: string
@@ -153,17 +157,17 @@ spec:
                         minimum: 0
                         type: integer
                       position:
-                        description: One end of each log.
+                        description: "`Earliest`: the oldest retained record. `Latest`: the end of the log."
                         enum:
                         - Earliest
                         - Latest
                         type: string
                       shiftBy:
-                        description: This many records further (or back, if negative) than committed.
+                        description: Shifts the committed offsets by this number. Negative values rewind.
                         format: int64
                         type: integer
                       snapshot:
-                        description: Back to where the group stood before the reset of this token (undo).
+                        description: Token of an earlier reset to undo. Restores the offsets from before that reset.
                         maxLength: 64
                         minLength: 1
                         type: string
@@ -179,15 +183,17 @@ spec:
                     type: object
                   token:
                     description: |-
-                      Any text. A reset with a token that was never seen runs exactly once; changing anything else
-                      here needs a new token.
+                      An arbitrary string that identifies the reset. Each token runs exactly once. Changing any
+                      other field of the reset requires a new token.
                     maxLength: 64
                     minLength: 1
                     type: string
                   topics:
-                    description: "Which topics. Left out: all that the group has committed offsets for."
+                    description: >-
+                      Topics to reset. Defaults to all topics for which the group has committed
+                      offsets.
                     items:
-                      description: A topic whose offsets are moved.
+                      description: A topic whose offsets are reset.
                       properties:
                         name:
                           description: The topic's name in Kafka.
@@ -195,7 +201,7 @@ spec:
                           minLength: 1
                           type: string
                         partitions:
-                          description: "Which partitions. Left out: all."
+                          description: Partitions to reset. Defaults to all.
                           items:
                             format: int32
                             minimum: 0
@@ -213,7 +219,10 @@ spec:
                     x-kubernetes-list-type: map
                   whenActive:
                     default: Wait
-                    description: What happens while the group has members.
+                    description: |-
+                      What to do if the group has members. `Wait`: wait until they leave or `deadline` passes.
+                      `Fail`: reject the reset. `Fence`: reset immediately, force the members to rejoin, and
+                      reject their late commits.
                     enum:
                     - Wait
                     - Fail
@@ -228,33 +237,33 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .clusterRef
-              message: "never changes; hint: make a new ConsumerGroup in the other Cluster"
+              message: "is immutable; hint: create a new ConsumerGroup in the other Cluster"
               rule: self.clusterRef == oldSelf.clusterRef
             - fieldPath: .groupId
-              message: "never changes; hint: make a new ConsumerGroup"
+              message: "is immutable; hint: create a new ConsumerGroup"
               rule: >-
                 has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) ||
                 self.groupId == oldSelf.groupId)
             - fieldPath: .reset
-              message: "was changed under its old token; hint: give reset.token a new value"
+              message: "cannot be changed without a new token; hint: give reset.token a new value"
               rule: "!has(self.reset) || !has(oldSelf.reset) || self.reset == oldSelf.reset || self.reset.token != oldSelf.reset.token"
             - fieldPath: .reset.to.snapshot
-              message: "names this reset's own token; hint: name the token of the reset to undo"
+              message: "must not be this reset's own token; hint: use the token of the reset to undo"
               rule: "!has(self.reset) || !has(self.reset.to.snapshot) || self.reset.to.snapshot != self.reset.token"
             - fieldPath: .reset.topics
-              message: "is needed with mustExist: false, because a new group has no committed offsets"
+              message: "is required with mustExist: false, because a new group has no committed offsets"
               rule: "!has(self.reset) || !has(self.reset.mustExist) || self.reset.mustExist || (has(self.reset.topics) && size(self.reset.topics) > 0)"
             - fieldPath: .lag.warn
               message: may not exceed lag.critical
               rule: "!has(self.lag) || !has(self.lag.warn) || !has(self.lag.critical) || self.lag.warn <= self.lag.critical"
           status:
-            description: What Klamm says of a ConsumerGroup.
+            description: Observed state of a ConsumerGroup.
             nullable: true
             properties:
               conditions:
-                description: Claims about the group; see the table of reasons in the reference.
+                description: Current conditions of the group. The resource reference lists their reasons.
                 items:
-                  description: One claim about a resource, with its reason.
+                  description: One aspect of the resource's current state.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed, RFC 3339.
@@ -263,27 +272,27 @@ spec:
                       type: string
                     message:
                       default: ""
-                      description: Why, for a person, with the next step.
+                      description: Human-readable details, with a hint if action is needed.
                       maxLength: 4096
                       type: string
                     observedGeneration:
-                      description: The generation of the spec that this was said about.
+                      description: The `metadata.generation` that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, as one word of the kind's closed set.
+                      description: Machine-readable reason for the status.
                       maxLength: 64
                       minLength: 1
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: What is claimed, for example `Ready`.
+                      description: Type of the condition, for example `Ready`.
                       maxLength: 64
                       minLength: 1
                       type: string
@@ -303,21 +312,21 @@ spec:
                 format: int32
                 type: integer
               lag:
-                description: How far the group is behind.
+                description: Consumer lag of the group.
                 properties:
                   behindSince:
-                    description: |-
-                      When the oldest record that the group has not read was written, RFC 3339: how far it is behind in time. Known when
-                      it has any to read.
+                    description: >-
+                      Timestamp of the oldest unconsumed record (RFC 3339). Set only if the group has
+                      lag.
                     format: date-time
                     maxLength: 40
                     type: string
                   max:
-                    description: The largest of one partition.
+                    description: The largest lag of any partition.
                     format: int64
                     type: integer
                   maxPartition:
-                    description: The partition with the largest, as `topic-partition`.
+                    description: The partition with the largest lag, as `topic-partition`.
                     maxLength: 264
                     type: string
                   progressedAt:
@@ -326,11 +335,11 @@ spec:
                     maxLength: 40
                     type: string
                   total:
-                    description: Records to be read, summed over the partitions with a committed offset.
+                    description: Lag in records, summed over the partitions with a committed offset.
                     format: int64
                     type: integer
                   trend:
-                    description: Which way it goes.
+                    description: "`Growing`: lag is increasing. `Draining`: lag is decreasing. `Flat`: lag is steady."
                     enum:
                     - Growing
                     - Draining
@@ -347,24 +356,27 @@ spec:
                 - uncommitted
                 type: object
               lastReset:
-                description: The reset that was seen last.
+                description: The most recent offset reset.
                 properties:
                   finishedAt:
-                    description: When it ended, RFC 3339.
+                    description: When the reset finished (RFC 3339).
                     format: date-time
                     maxLength: 40
                     type: string
                   message:
-                    description: Why it waits, or was refused.
+                    description: Why the reset is pending or was rejected.
                     maxLength: 4096
                     type: string
                   partitions:
                     default: 0
-                    description: How many partitions it moves.
+                    description: Number of partitions that the reset changes.
                     format: int32
                     type: integer
                   phase:
-                    description: How far it came.
+                    description: |-
+                      `Pending`: waiting for members to leave. `Planned`: dry run finished. `Applying`: in
+                      progress. `Complete`: applied and verified. `Rejected`: nothing changed; retry with a new
+                      token. `Overwritten`: applied, but a member then committed its old offsets.
                     enum:
                     - Pending
                     - Planned
@@ -374,12 +386,12 @@ spec:
                     - Overwritten
                     type: string
                   plan:
-                    description: What it moves; the first 64.
+                    description: Offset changes for the first 64 partitions.
                     items:
-                      description: One partition's move.
+                      description: The offset change for one partition.
                       properties:
                         from:
-                          description: The committed offset before, if there was one.
+                          description: The committed offset before the reset, if any.
                           format: int64
                           type: integer
                         partition:
@@ -388,8 +400,8 @@ spec:
                           type: integer
                         to:
                           description: |-
-                            The committed offset after. Left out where only the journal knows of the reset: it keeps what was
-                            before.
+                            The committed offset after the reset. Omitted if the status was rebuilt from the broker's
+                            reset journal, which stores only the previous offsets.
                           format: int64
                           type: integer
                         topic:
@@ -403,7 +415,9 @@ spec:
                     maxItems: 64
                     type: array
                   startedAt:
-                    description: When it was first seen, RFC 3339. `ago` and `deadline` count from here.
+                    description: |-
+                      When the operator first saw the reset (RFC 3339). `ago` and `deadline` are measured from
+                      this time.
                     format: date-time
                     maxLength: 40
                     type: string
@@ -418,19 +432,22 @@ spec:
                 type: object
               members:
                 default: 0
-                description: How many members.
+                description: Number of members.
                 format: int32
                 type: integer
               observedGeneration:
-                description: The generation of the spec that this status is about.
+                description: The `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               protocol:
-                description: The protocol type that the members gave, for example `consumer`.
+                description: Protocol type of the group, for example `consumer`.
                 maxLength: 256
                 type: string
               state:
-                description: The group's state, as Kafka names it, or `NotFound`.
+                description: |-
+                  `Empty`: no members. `PreparingRebalance`: members are joining. `CompletingRebalance`:
+                  partitions are being assigned. `Stable`: members have their assignments. `Dead`: being
+                  deleted. `NotFound`: the group does not exist.
                 enum:
                 - Empty
                 - PreparingRebalance
@@ -445,11 +462,11 @@ spec:
                   description: One topic of the group.
                   properties:
                     committedPartitions:
-                      description: How many of them have a committed offset.
+                      description: Number of partitions with a committed offset.
                       format: int32
                       type: integer
                     lag:
-                      description: The lag of those, in records.
+                      description: Lag in records of the partitions with a committed offset.
                       format: int64
                       type: integer
                     name:
@@ -457,7 +474,7 @@ spec:
                       maxLength: 249
                       type: string
                     partitions:
-                      description: How many partitions it has.
+                      description: Number of partitions.
                       format: int32
                       type: integer
                   required:

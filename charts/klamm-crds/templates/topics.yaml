@@ -50,10 +50,10 @@ spec:
         description: "One Kafka topic: partitions, replicas and settings."
         properties:
           spec:
-            description: What a person declares of a Topic.
+            description: Desired state of a Topic.
             properties:
               clusterRef:
-                description: The Cluster that the topic lives in. It never changes.
+                description: The Cluster that the topic belongs to. Immutable.
                 properties:
                   name:
                     description: The Cluster's name.
@@ -61,7 +61,7 @@ spec:
                     minLength: 1
                     type: string
                   namespace:
-                    description: The Cluster's namespace; the resource's own if left out.
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -69,7 +69,10 @@ spec:
                 - name
                 type: object
               compression:
-                description: How record batches are compressed on the broker (`compression.type`).
+                description: |-
+                  Compression of stored batches (`compression.type`). `Producer` keeps the producer's codec.
+                  `Uncompressed` stores them without compression. `Gzip`, `Snappy`, `Lz4` and `Zstd`
+                  recompress with that codec.
                 enum:
                 - Producer
                 - Uncompressed
@@ -83,41 +86,48 @@ spec:
                   maxLength: 4096
                   type: string
                 description: |-
-                  Topic settings by Kafka's names, for example `segment.bytes`. Values are strings. A setting that
-                  has a field of its own may not be set in both places.
+                  Topic settings by their Kafka names, for example `segment.bytes`. Values are strings. A
+                  setting that has its own field must not be set in both places.
                 maxProperties: 128
                 type: object
               configPolicy:
                 default: Merge
-                description: What happens to settings that are listed nowhere here.
+                description: |-
+                  How to treat topic settings that this resource does not list. `Merge` leaves them unchanged.
+                  `Strict` resets them to their defaults.
                 enum:
                 - Merge
                 - Strict
                 type: string
               deletionPolicy:
                 default: Delete
-                description: What happens to the topic, and its records, when this resource is deleted.
+                description: |-
+                  What happens when this resource is deleted. `Delete` deletes the topic and its records,
+                  unless the Cluster no longer exists. `Retain` keeps the topic.
                 enum:
                 - Delete
                 - Retain
                 type: string
               durability:
                 description: |-
-                  When a record counts as acknowledged: held by the in-sync replicas, or on their disks
-                  (`klamm.durability`). Left out: `Fsync` with one replica, `Replicated` otherwise.
+                  When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
+                  have it in memory. `Fsync`: after `min.insync.replicas` replicas have also flushed it to
+                  disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
                 enum:
                 - Replicated
                 - Fsync
                 type: string
               existing:
                 default: Adopt
-                description: What happens when the topic exists already.
+                description: |-
+                  What to do if the topic already exists. `Adopt` manages it and updates it to match the spec.
+                  `Fail` leaves it unchanged and reports `Conflict`.
                 enum:
                 - Adopt
                 - Fail
                 type: string
               maxMessageBytes:
-                description: The largest record batch that is taken, for example `1Mi` (`max.message.bytes`).
+                description: Maximum size of a record batch, for example `1Mi` (`max.message.bytes`).
                 maxLength: 24
                 pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                 type: string
@@ -128,23 +138,25 @@ spec:
                 minimum: 1
                 type: integer
               partitions:
-                description: "How many partitions. It can grow, never shrink. Left out: the brokers' `num.partitions`."
+                description: |-
+                  Number of partitions. Can be increased but not decreased. Defaults to the brokers'
+                  `num.partitions`.
                 format: int32
                 maximum: 100000
                 minimum: 1
                 type: integer
               paused:
                 default: false
-                description: While true, nothing is changed; the status is still written.
+                description: If true, the operator makes no changes but still updates the status.
                 type: boolean
               replicas:
-                description: "How many brokers hold each partition. Left out: the brokers' `default.replication.factor`."
+                description: Replication factor. Defaults to the brokers' `default.replication.factor`.
                 format: int32
                 maximum: 15
                 minimum: 1
                 type: integer
               retention:
-                description: How long, or how much of, the log is kept.
+                description: Retention limits by time and size.
                 properties:
                   bytes:
                     description: How much of each partition is kept, for example `50Gi` (`retention.bytes`).
@@ -153,44 +165,46 @@ spec:
                     type: string
                   time:
                     description: |-
-                      How long a record is kept, for example `7d` (`retention.ms`). For ever: leave it out and set
-                      `retention.ms` to `"-1"` under `config`.
+                      How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
+                      this and set `retention.ms` to `"-1"` in `config`.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
                 type: object
               tiering:
-                description: "Whether old segments go to the Cluster's bucket. Left out: what its `tieredStorage` says."
+                description: >-
+                  Tiered storage for this topic. Defaults to the Cluster's
+                  `tieredStorage.enabledByDefault`.
                 properties:
                   enabled:
                     default: true
                     description: |-
-                      Whether old segments go to the bucket (`remote.storage.enable`). What is there is read as before, and kept as
-                      `retention` says.
+                      Whether closed segments are uploaded to the bucket (`remote.storage.enable`). They stay
+                      readable and expire according to `retention`.
                     type: boolean
                   localBytes:
                     description: |-
-                      How much of each partition stays on disk, of what is in the bucket as well, for example `5Gi`
-                      (`local.retention.bytes`).
+                      Local size per partition above which uploaded segments are deleted from disk, for example
+                      `5Gi` (`local.retention.bytes`).
                     maxLength: 24
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     type: string
                   localTime:
                     description: |-
-                      How long records that are in the bucket stay on disk as well, for example `6h` (`local.retention.ms`). Left out: as
-                      long as `retention` says.
+                      How long uploaded records are also kept on local disk, for example `6h`
+                      (`local.retention.ms`). Defaults to the topic's retention.
                     maxLength: 32
                     pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
                     type: string
                 type: object
               topicName:
-                description: The topic's name in Kafka, if it is not the resource's name. It never changes.
+                description: The Kafka topic name. Defaults to the resource's name. Immutable.
                 maxLength: 249
                 minLength: 1
                 pattern: ^[a-zA-Z0-9._-]+$
                 type: string
               unmanagedConfig:
-                description: Settings that Klamm leaves as they are, whoever set them.
+                description: Names of settings that the operator never changes.
                 items:
                   maxLength: 128
                   minLength: 1
@@ -203,18 +217,20 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .clusterRef
-              message: "never changes; hint: make a new Topic in the other Cluster"
+              message: "is immutable; hint: create a new Topic in the other Cluster"
               rule: self.clusterRef == oldSelf.clusterRef
             - fieldPath: .topicName
-              message: "never changes; hint: make a new Topic"
+              message: "is immutable; hint: create a new Topic"
               rule: >-
                 has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) ||
                 self.topicName == oldSelf.topicName)
             - fieldPath: .topicName
-              message: may not be . or .. and may not begin with __, which is for Kafka's own topics
+              message: >-
+                may not be . or .. and may not begin with __, which is reserved for internal
+                topics
               rule: "!has(self.topicName) || !(self.topicName in ['.', '..'] || self.topicName.startsWith('__'))"
             - fieldPath: .partitions
-              message: "cannot shrink: records would be lost; hint: make a new Topic with fewer partitions"
+              message: "cannot shrink: records would be lost; hint: create a new Topic with fewer partitions"
               rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"
             - fieldPath: .minInSyncReplicas
               message: "may not exceed replicas: nothing could be produced with acks=all"
@@ -247,16 +263,16 @@ spec:
               message: "is set twice: also as config[\"klamm.durability\"]"
               rule: "!has(self.durability) || !has(self.config) || !('klamm.durability' in self.config)"
             - fieldPath: .unmanagedConfig
-              message: "names a setting that config sets; hint: keep it in one of the two"
+              message: "lists a setting that is also in config; hint: remove it from one of them"
               rule: "!has(self.unmanagedConfig) || !has(self.config) || self.unmanagedConfig.all(key, !(key in self.config))"
           status:
-            description: What Klamm says of a Topic.
+            description: Observed state of a Topic.
             nullable: true
             properties:
               conditions:
-                description: Claims about the Topic; see the table of reasons in the reference.
+                description: Current conditions of the Topic. The resource reference lists their reasons.
                 items:
-                  description: One claim about a resource, with its reason.
+                  description: One aspect of the resource's current state.
                   properties:
                     lastTransitionTime:
                       description: When the status last changed, RFC 3339.
@@ -265,27 +281,27 @@ spec:
                       type: string
                     message:
                       default: ""
-                      description: Why, for a person, with the next step.
+                      description: Human-readable details, with a hint if action is needed.
                       maxLength: 4096
                       type: string
                     observedGeneration:
-                      description: The generation of the spec that this was said about.
+                      description: The `metadata.generation` that this condition reflects.
                       format: int64
                       type: integer
                     reason:
-                      description: Why, as one word of the kind's closed set.
+                      description: Machine-readable reason for the status.
                       maxLength: 64
                       minLength: 1
                       type: string
                     status:
-                      description: Whether it holds.
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: What is claimed, for example `Ready`.
+                      description: Type of the condition, for example `Ready`.
                       maxLength: 64
                       minLength: 1
                       type: string
@@ -302,27 +318,27 @@ spec:
                 x-kubernetes-list-type: map
               creating:
                 description: |-
-                  With `existing: Fail`: there was no such topic, and this resource creates it. One that is there after a crash is
-                  then its own.
+                  With `existing: Fail`, true while the operator creates the topic, so that it recognizes the
+                  topic as its own after a crash.
                 type: boolean
               drift:
-                description: Changes from elsewhere that Klamm put right.
+                description: External changes that the operator reverted.
                 properties:
                   count:
                     default: 0
-                    description: How often, since the resource was created.
+                    description: Number of corrections since the resource was created.
                     format: int64
                     type: integer
                   keys:
                     default: []
-                    description: Which settings, the last time; at most ten.
+                    description: Settings reverted by the last correction; at most ten.
                     items:
                       maxLength: 256
                       type: string
                     maxItems: 10
                     type: array
                   lastAt:
-                    description: When last, RFC 3339.
+                    description: Time of the last correction (RFC 3339).
                     format: date-time
                     maxLength: 40
                     type: string
@@ -330,27 +346,27 @@ spec:
                 - lastAt
                 type: object
               movingPartitions:
-                description: >-
-                  How many partitions are being moved to have as many replicas as declared; left
-                  out if none is.
+                description: |-
+                  Number of partitions being reassigned to reach the requested replication factor. Omitted if
+                  zero.
                 format: int32
                 type: integer
               observedGeneration:
-                description: The generation of the spec that this status is about.
+                description: The `metadata.generation` that this status reflects.
                 format: int64
                 type: integer
               partitions:
-                description: How many partitions there are.
+                description: Current number of partitions.
                 format: int32
                 type: integer
               replicas:
-                description: How many brokers hold each partition.
+                description: Current replication factor.
                 format: int32
                 type: integer
               topicId:
                 description: |-
-                  The id of the topic that belongs to this resource. A topic of the same name with another id is
-                  not touched.
+                  Id of the topic that this resource manages. A topic with the same name but a different id is
+                  not modified.
                 maxLength: 64
                 type: string
             type: object

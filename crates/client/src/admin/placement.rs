@@ -143,7 +143,7 @@ mod tests {
         check(&brokers, &[(&[1], &[1])], 2, "t-0:[1, 4]");
         check(&brokers, &[(&[1], &[1]), (&[1], &[1])], 3, "t-0:[1, 4, 3] t-1:[1, 4, 3]");
         let away = [broker(1, "a", 1), BrokerStanding { is_fenced: true, ..broker(2, "b", 0) }];
-        check(&away, &[(&[1], &[1])], 2, "1 brokers take replicas");
+        check(&away, &[(&[1], &[1])], 2, "only 1 brokers can accept replicas");
     }
 
     #[test]

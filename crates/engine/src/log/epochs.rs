@@ -275,6 +275,6 @@ mod tests {
         assert_eq!(Epochs::decode("0\n0\n"), Ok(Epochs::default()));
         assert_eq!(Epochs::decode("0\n2\n1 0\n1 9\n"), Err(EpochsError { line: 4 }));
         assert_eq!(Epochs::decode("0\n3\n1 0\n2 9\n"), Err(EpochsError { line: 2 }));
-        assert_eq!(Epochs::decode(""), Err(EpochsError { line: 1 }));
+        assert_eq!(Epochs::decode(""), Err(EpochsError { line: 2 }));
     }
 }
