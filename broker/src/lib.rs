@@ -1,37 +1,40 @@
-//! The running server: sockets, one handler per API, shards, coordinators.
+//! The Kafka-compatible server: networking, request handlers, shards, coordinators and the metadata quorum.
 //!
-//! ```text
-//! client ─► net (frames, order) ─► api (one handler per key) ─► shard ─► partition ─► storage
-//!                                        │                        └────► coordinator ─► partition
-//!                                        │               tier (old segments, to a bucket and back)
-//!                                        └─► metadata (decide, publish) ─► quorum (agree, store)
-//! ```
-//!
-//! What is absent: decisions. What a batch must look like, which segment to drop, what a group does
-//! next, whether a topic may be created: `crates/engine` knows. This crate carries it out.
+//! The modules form layers and import only from lower ones. ARCHITECTURE.md describes the layers, and
+//! `cargo xtask tidy` enforces them. Decisions are made in `crates/engine`; this crate executes them.
 
-mod accept;
-mod admin_http;
 mod api;
-mod broker;
 mod controller;
+mod controller_client;
 mod coordinator;
 mod data_dir;
+mod errors;
+mod exporter;
+mod ids;
+mod lifecycle;
 mod log_config;
+mod log_manager;
+mod log_reader;
+mod memory;
 mod metadata;
 mod metrics;
 mod net;
+mod node;
 mod partition;
-mod proof;
+mod peer;
+mod previous_broker_epoch;
 mod quorum;
+mod readiness;
+mod replica_manager;
 mod replication;
+mod router;
+mod server;
 mod shard;
-mod shared;
 mod tier;
 mod trace;
 
-pub use broker::{Broker, Running, StartError};
 pub use data_dir::DataDirError;
-pub use metrics::metrics;
+pub use exporter::metrics;
 pub use quorum::{Found, RecoverError, Recovery};
+pub use server::{Broker, Running, StartError};
 pub use trace::{Outcome, Span};

@@ -4,7 +4,7 @@ use config::{BrokerConfig, Compression, TopicConfig};
 use engine::log::{LogConfig, Tiering};
 use wire::record::{Codec, Packing};
 
-use crate::partition::PartitionId;
+use crate::ids::PartitionId;
 
 /// What the log of a partition obeys.
 pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig, id: PartitionId) -> LogConfig {

@@ -29,7 +29,7 @@ impl Call {
 
     /// The request is done, with these error codes.
     pub(super) fn count(&self, codes: impl IntoIterator<Item = i16>, waited: Duration) {
-        let requests = &self.shard().counts().requests;
+        let requests = &self.replicas().counts().requests;
         let worst = codes.into_iter().filter_map(|code| Some((failure(code)?, code))).max();
         let mut outcome = Outcome { waited: self.age(), ..Outcome::default() };
         if let Some((failure, code)) = worst {
@@ -50,11 +50,11 @@ impl Call {
     }
 
     fn age(&self) -> Duration {
-        self.shared().world.clock.tick().saturating_sub(self.began)
+        self.node().world.clock.tick().saturating_sub(self.began)
     }
 
     fn end(&self, outcome: Outcome) {
-        self.shard().tracer.end(self.trace, outcome, self.shared().collector.get(), || Span {
+        self.shard().tracer.end(self.trace, outcome, self.context.apis.collector.get(), || Span {
             trace: self.trace,
             parent_id: self.parent_id,
             api: self.key,

@@ -1,24 +1,54 @@
-//! What a handler may touch.
+//! The state that a handler receives: of the broker, of the connection and of the request.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use config::Listener;
 use engine::metadata::{Broker, Topic};
 use engine::{BrokerId, Now};
+use tokio::sync::mpsc;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
 use super::data::produce::Awaited;
+use crate::controller::ActiveController;
+use crate::controller_client::ProducerIdManager;
+use crate::log_manager::LogManager;
+use crate::memory::Allowance;
 use crate::metadata::State;
 use crate::metrics::Client;
+use crate::node::Node;
+use crate::replica_manager::ReplicaManager;
 use crate::shard::Shard;
-use crate::shared::Shared;
+use crate::tier::Tiers;
+use crate::trace::Span;
+
+/// Broker-wide state of the request handlers.
+pub(crate) struct Apis {
+    pub(crate) controller: Arc<ActiveController>,
+    /// The budget for records in responses to consumers.
+    pub(crate) fetch_memory: Allowance,
+    pub(super) producer_ids: ProducerIdManager,
+    /// Receives spans, if tracing is enabled.
+    pub(crate) collector: OnceLock<mpsc::Sender<Span>>,
+}
+
+impl Apis {
+    pub(crate) fn new(controller: Arc<ActiveController>, fetch_memory: Allowance) -> Self {
+        Self {
+            controller,
+            fetch_memory,
+            producer_ids: ProducerIdManager::default(),
+            collector: OnceLock::new(),
+        }
+    }
+}
 
 /// One client connection, as its handlers see it.
 pub(crate) struct Context {
+    pub(super) apis: Arc<Apis>,
     /// The shard that serves the connection.
     pub(crate) shard: Rc<Shard>,
     /// The listener that it came in by: addresses are told as this listener advertises them.
@@ -36,20 +66,31 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The context of a forwarded request, whose client has this IPv4 or IPv6 address.
-    pub(crate) fn on_behalf_of(&self, address: &[u8]) -> Rc<Self> {
-        let ip = <[u8; 4]>::try_from(address)
-            .map(IpAddr::from)
-            .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+    pub(crate) fn new(
+        apis: Arc<Apis>,
+        shard: Rc<Shard>,
+        listener: Arc<str>,
+        peer: SocketAddr,
+    ) -> Rc<Self> {
         Rc::new(Self {
-            shard: Rc::clone(&self.shard),
-            listener: Arc::clone(&self.listener),
-            peer: ip.map_or(self.peer, |ip| SocketAddr::new(ip, 0)),
+            apis,
+            shard,
+            listener,
+            peer,
             heartbeats_of: Cell::new(None),
             client: OnceCell::new(),
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
         })
+    }
+
+    /// The context of a forwarded request, whose client has this IPv4 or IPv6 address.
+    pub(crate) fn on_behalf_of(&self, address: &[u8]) -> Rc<Self> {
+        let ip = <[u8; 4]>::try_from(address)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+        let peer = ip.map_or(self.peer, |ip| SocketAddr::new(ip, 0));
+        Self::new(Arc::clone(&self.apis), Rc::clone(&self.shard), Arc::clone(&self.listener), peer)
     }
 }
 
@@ -76,17 +117,33 @@ impl Call {
         &self.context.shard
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
-        &self.context.shard.shared
+    pub(crate) fn replicas(&self) -> &Rc<ReplicaManager> {
+        &self.shard().replicas
+    }
+
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.replicas().node
+    }
+
+    pub(crate) fn logs(&self) -> &LogManager {
+        &self.replicas().logs
+    }
+
+    pub(crate) fn tiers(&self) -> &Arc<Tiers> {
+        &self.shard().remote_log.tiers
+    }
+
+    pub(crate) fn controller(&self) -> &Arc<ActiveController> {
+        &self.context.apis.controller
     }
 
     /// The newest state of the cluster.
     pub(crate) fn state(&self) -> Arc<State> {
-        self.shared().state()
+        self.node().state()
     }
 
     pub(crate) fn now(&self) -> Now {
-        self.shared().now()
+        self.node().now()
     }
 
     /// Where this client reaches a broker: as the listener that it came in by advertises it. `None` if the broker has

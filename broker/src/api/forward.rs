@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Has the active controller answer a request, whichever node that is.
 pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
     let shard = Rc::clone(call.shard());
-    let clock = &shard.shared.world.clock;
+    let clock = &shard.replicas.node.world.clock;
     let deadline = clock.tick() + PATIENCE;
     let host = match call.context.peer.ip() {
         std::net::IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
@@ -37,7 +37,7 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
         ..Default::default()
     };
     loop {
-        let is_here = call.shared().leadership().is_me;
+        let is_here = call.node().leadership().is_me;
         let problem = if is_here {
             // A copy, for it may have to go elsewhere: such requests are small.
             let body = Body { frame: BytesMut::from(&*request.request_data), at };
@@ -46,7 +46,7 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
                 answered => return answered,
             }
         } else {
-            match trace::within(call.trace, shard.link.pass_on(&request, PATIENCE)).await {
+            match trace::within(call.trace, shard.channel.pass_on(&request, PATIENCE)).await {
                 Ok(EnvelopeResponse { error_code: 0, response_data: Some(data), .. }) => {
                     call.was_passed_on();
                     return framed(&data);
@@ -63,7 +63,7 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
             }
         };
         // A controller that stops has handed over: its successor is asked all the same.
-        let gives_up = !is_here && call.shared().is_stopping();
+        let gives_up = !is_here && call.node().lifecycle.is_stopping();
         if gives_up || clock.tick() >= deadline {
             call.count([number(ErrorCode::RequestTimedOut)], Duration::ZERO);
             // The client asks again, here or elsewhere: whether it was done, nobody knows.

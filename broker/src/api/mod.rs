@@ -11,15 +11,14 @@ mod answer;
 mod cluster;
 mod context;
 mod data;
-mod errors;
 mod forward;
 mod group;
+mod maintenance;
 mod offsets;
 mod security;
 mod settings;
 mod topics;
 mod txn;
-mod upkeep;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -31,16 +30,13 @@ use wire::frame::{self, Head, HeadError};
 use wire::{ApiKey, DecodeError, ErrorCode, Reader, Request, Response, Str};
 use world::clock::LocalFuture;
 
-pub(crate) use context::Context;
-pub(crate) use errors::KafkaCode;
-pub(crate) use topics::create_topics::create as create_topics;
-pub(crate) use upkeep::voters;
-
 use crate::metrics::Failure;
 use crate::net::Reply;
-use crate::shared::Shared;
+use crate::node::Node;
 use answer::Codes;
 use context::Call;
+
+pub(crate) use context::{Apis, Context};
 
 /// The list of what this broker answers. One row, one file.
 ///
@@ -66,9 +62,9 @@ macro_rules! switchboard {
                 $(ApiKey::$raw_api => Box::pin($raw_room::$raw_file::handle(call, body)),)*
                 $(ApiKey::$api => decoded(call, body, $room::$file::handle),)*
                 $(ApiKey::$controller_api => {
-                    let shared = Arc::clone(call.shared());
+                    let node = Arc::clone(call.node());
                     let answer = decoded(call, body, $controller_room::$controller_file::handle);
-                    Box::pin(obeyed(shared, answer))
+                    Box::pin(obeyed(node, answer))
                 })*
                 $(ApiKey::$broker_api => decoded(call, body, $broker_room::$broker_file::handle),)*
                 other => reject(&call, format!("{} is not supported", other.name())),
@@ -115,8 +111,8 @@ switchboard! {
         ListConfigResources => cluster::list_config_resources,
         DescribeTopicPartitions => cluster::describe_topic_partitions,
         AlterReplicaLogDirs => topics::alter_replica_log_dirs,
-        ValidateConfig => upkeep::validate_config,
-        WatchMetadata => upkeep::watch_metadata,
+        ValidateConfig => maintenance::validate_config,
+        WatchMetadata => maintenance::watch_metadata,
     }
     controller {
         CreateTopics => topics::create_topics,
@@ -132,13 +128,13 @@ switchboard! {
         RemoveRaftVoter => cluster::remove_raft_voter,
         UnregisterBroker => cluster::unregister_broker,
         UpdateFeatures => cluster::update_features,
-        RestartCheck => upkeep::restart_check,
-        DisruptionLease => upkeep::disruption_lease,
-        DrainBroker => upkeep::drain_broker,
-        CordonBroker => upkeep::cordon_broker,
-        DescribeBrokers => upkeep::describe_brokers,
-        ForgetBroker => upkeep::forget_broker,
-        BalanceCluster => upkeep::balance_cluster,
+        RestartCheck => maintenance::restart_check,
+        DisruptionLease => maintenance::disruption_lease,
+        DrainBroker => maintenance::drain_broker,
+        CordonBroker => maintenance::cordon_broker,
+        DescribeBrokers => maintenance::describe_brokers,
+        ForgetBroker => maintenance::forget_broker,
+        BalanceCluster => maintenance::balance_cluster,
     }
     brokers {
         QuorumMessage => cluster::quorum_message,
@@ -160,7 +156,7 @@ pub(crate) struct Body {
 
 /// Starts the request that a frame holds; one that is the active controller's goes there.
 pub(crate) fn start(context: &Rc<Context>, frame: BytesMut) -> LocalFuture<Reply> {
-    let shared = &context.shard.shared;
+    let node = &context.shard.replicas.node;
     start_with(context, frame, |call, key, body| {
         let is_between_brokers = BETWEEN_BROKERS.contains(&key);
         if (is_between_brokers || key.is_private()) && !is_internal(context) {
@@ -170,14 +166,14 @@ pub(crate) fn start(context: &Rc<Context>, frame: BytesMut) -> LocalFuture<Reply
             );
         }
         if key == ApiKey::DescribeBrokers
-            && let Some(why) = shared.hindrance.why()
+            && let Some(why) = node.lifecycle.not_ready.why()
         {
             // Whoever operates it asks this first, and nobody else can answer.
-            let answer = upkeep::describe_brokers::hindered(&why);
+            let answer = maintenance::describe_brokers::hindered(&why);
             let encoded = call.answer(&answer, Duration::ZERO);
             return Box::pin(std::future::ready(encoded));
         }
-        if !is_between_brokers && key != ApiKey::ApiVersions && !shared.is_serving() {
+        if !is_between_brokers && key != ApiKey::ApiVersions && !node.lifecycle.is_serving() {
             // As if nobody listened yet: clients try again, here or elsewhere. Of a connection that is
             // closed in order some believe that they are not wanted, and give up.
             let reason = "the broker is starting".to_owned();
@@ -192,7 +188,7 @@ pub(crate) fn start(context: &Rc<Context>, frame: BytesMut) -> LocalFuture<Reply
 
 /// Whether the connection came in by a listener of brokers and of who operates them.
 fn is_internal(context: &Context) -> bool {
-    context.shard.shared.state().settings.broker.is_internal(&context.listener)
+    context.shard.replicas.node.state().settings.broker.is_internal(&context.listener)
 }
 
 /// Starts a request for the active controller that another broker has passed on, on the node that is it.
@@ -219,10 +215,10 @@ fn start_with(
     // What was in an Envelope is part of that. No client has a say in what is traced.
     let parent = trace::current().or_else(|| said.filter(|_| is_internal(context)));
     let (trace, parent_id) = (context.shard.tracer.begin(parent), parent.map(|it| it.span_id));
-    let began = context.shard.shared.world.clock.tick();
+    let began = context.shard.replicas.node.world.clock.tick();
     let context = Rc::clone(context);
     let call = Call { context, key, version, correlation_id, client_id, began, trace, parent_id };
-    call.shard().counts().requests.asked(key);
+    call.replicas().counts().requests.asked(key);
     if !versions(key).contains(&version) {
         if key == ApiKey::ApiVersions {
             // How clients of later versions begin: no failure.
@@ -233,7 +229,7 @@ fn start_with(
     if is_old(key, version) {
         call.context.old_client.get_or_init(|| {
             let id = call.client_id.as_deref().unwrap_or_default();
-            call.shared().metrics.old_clients.enter(id, &format!("{} v{version}", key.name()))
+            call.logs().metrics.old_clients.enter(id, &format!("{} v{version}", key.name()))
         });
     }
     dispatch(call, key, Body { frame, at })
@@ -306,11 +302,11 @@ where
 
 /// The answer, once the partitions of this broker obey what was decided: a client that then uses what it
 /// has asked for finds it so.
-async fn obeyed(shared: Arc<Shared>, answer: LocalFuture<Reply>) -> Reply {
+async fn obeyed(node: Arc<Node>, answer: LocalFuture<Reply>) -> Reply {
     let reply = answer.await;
     // One that opens its logs obeys nothing yet, for minutes maybe, and other brokers pass on what they are asked.
-    if shared.is_serving() {
-        shared.followed.reached(shared.state().version).await;
+    if node.lifecycle.is_serving() {
+        node.applied.reached(node.state().version).await;
     }
     reply
 }
@@ -326,7 +322,7 @@ fn encode<R: Response>(response: &R, version: i16, correlation_id: i32) -> Reply
 
 /// As [`refuse`], and counted: the request said what it is.
 fn reject(call: &Call, reason: String) -> LocalFuture<Reply> {
-    call.shard().counts().requests.failed(call.key, Failure::Unreadable);
+    call.replicas().counts().requests.failed(call.key, Failure::Unreadable);
     refuse(reason)
 }
 

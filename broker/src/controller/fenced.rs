@@ -9,7 +9,7 @@ use std::sync::PoisonError;
 
 use engine::BrokerId;
 
-use crate::shared::Shared;
+use super::ActiveController;
 
 /// Since when brokers are fenced.
 #[derive(Debug, Default)]
@@ -38,19 +38,19 @@ impl Fenced {
 }
 
 /// Whether a broker is fenced, and has obeyed the metadata that did it. What is decided now is not known to anybody yet.
-pub(super) fn knows_why(shared: &Shared, id: BrokerId, obeyed: u64) -> bool {
-    let (state, term) = (shared.state(), shared.leadership().term);
+pub(super) fn knows_why(active: &ActiveController, id: BrokerId, obeyed: u64) -> bool {
+    let (state, term) = (active.node.state(), active.node.leadership().term);
     let Some(broker) = state.image.broker(id).filter(|broker| broker.fenced) else {
-        let_in(shared, id);
+        let_in(active, id);
         return false;
     };
     let seen = Seen { epoch: broker.epoch, term, version: state.version };
-    obeyed >= shared.fenced.lock().unwrap_or_else(PoisonError::into_inner).since(id, seen)
+    obeyed >= active.fenced.lock().unwrap_or_else(PoisonError::into_inner).since(id, seen)
 }
 
 /// A broker is not fenced, or will not be: if it is later, that is another time.
-pub(super) fn let_in(shared: &Shared, id: BrokerId) {
-    shared.fenced.lock().unwrap_or_else(PoisonError::into_inner).0.remove(&id);
+pub(super) fn let_in(active: &ActiveController, id: BrokerId) {
+    active.fenced.lock().unwrap_or_else(PoisonError::into_inner).0.remove(&id);
 }
 
 #[cfg(test)]

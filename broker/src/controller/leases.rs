@@ -9,15 +9,14 @@ use engine::BrokerId;
 use engine::metadata::{AcquireLeaseError, Controller, Decision, Lease, LeaseClock, NotHeld};
 use wire::{DisruptionLeaseRequest, DisruptionLeaseResponse, ErrorCode, Str};
 
-use super::farewell;
-use super::link::Ask;
-use crate::api::{KafkaCode, voters};
-use crate::shared::Shared;
+use super::{ActiveController, Ask, stopping_brokers, voters};
+use crate::errors::KafkaCode;
+use crate::metadata::CommitError;
 
 /// What a request is for, as its number says.
-pub(super) const ACQUIRE: i8 = 0;
-pub(super) const RENEW: i8 = 1;
-pub(super) const RELEASE: i8 = 2;
+pub(crate) const ACQUIRE: i8 = 0;
+pub(crate) const RENEW: i8 = 1;
+pub(crate) const RELEASE: i8 = 2;
 const TELL: i8 = 3;
 
 /// Why a request was refused, as its number says.
@@ -30,42 +29,42 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// What a decision about the lease sees of the time.
 struct At<'a> {
-    shared: &'a Shared,
+    active: &'a ActiveController,
     clock: std::sync::MutexGuard<'a, LeaseClock>,
 }
 
 impl<'a> At<'a> {
-    fn now(shared: &'a Shared) -> Self {
-        Self { shared, clock: shared.lease_clock.lock().expect("no panic while it is held") }
+    fn now(active: &'a ActiveController) -> Self {
+        Self { active, clock: active.lease_clock.lock().expect("no panic while it is held") }
     }
 
     fn term(&self) -> u64 {
-        self.shared.leadership().term
+        self.active.node.leadership().term
     }
 
     fn is_over(&mut self, controller: &Controller<'_>) -> bool {
-        let (term, now) = (self.term(), self.shared.now());
+        let (term, now) = (self.term(), self.active.node.now());
         self.clock.is_over(controller.image, term, now)
     }
 
     fn begin(&mut self, ttl_ms: i64) {
-        let (term, now) = (self.term(), self.shared.now());
+        let (term, now) = (self.term(), self.active.node.now());
         self.clock.begin(ttl_ms, term, now);
     }
 }
 
 impl Ask for DisruptionLeaseRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> DisruptionLeaseResponse {
+    async fn answer(self, active: &Arc<ActiveController>) -> DisruptionLeaseResponse {
         let (broker, holder) = (BrokerId(self.broker_id), Arc::from(&*self.holder));
-        if self.operation == ACQUIRE && *self.holder == *farewell::holder(broker) {
-            farewell::note(shared, broker);
+        if self.operation == ACQUIRE && *self.holder == *stopping_brokers::holder(broker) {
+            stopping_brokers::note(active, broker);
         }
         let lease = Lease { broker, holder, ttl_ms: self.ttl_ms };
         let refused = match self.operation {
-            ACQUIRE => acquire(shared, lease).await,
-            RENEW => renew(shared, lease).await,
-            RELEASE => release(shared, lease).await,
-            TELL => confirm(shared).await,
+            ACQUIRE => acquire(active, lease).await,
+            RENEW => renew(active, lease).await,
+            RELEASE => release(active, lease).await,
+            TELL => confirm(active).await,
             other => Some((ErrorCode::InvalidRequest, 0, format!("unknown operation {other}"))),
         };
         let (code, refusal, why) = match refused {
@@ -76,17 +75,18 @@ impl Ask for DisruptionLeaseRequest {
             error_code: code.number(),
             error_message: why,
             refusal,
-            everybody_stops: farewell::everybody_stops(shared),
+            everybody_stops: stopping_brokers::everybody_stops(active),
             ..Default::default()
         };
-        tell(shared, answer)
+        tell(active, answer)
     }
 }
 
 /// Adds who has the lease, and for how long.
-fn tell(shared: &Shared, answer: DisruptionLeaseResponse) -> DisruptionLeaseResponse {
-    let (state, now, term) = (shared.state(), shared.now(), shared.leadership().term);
-    let ends_at = At::now(shared).clock.ends_at(&state.image, term, now);
+fn tell(active: &ActiveController, answer: DisruptionLeaseResponse) -> DisruptionLeaseResponse {
+    let (state, now, term) =
+        (active.node.state(), active.node.now(), active.node.leadership().term);
+    let ends_at = At::now(active).clock.ends_at(&state.image, term, now);
     match (state.image.lease(), ends_at) {
         (Some(lease), Some(ends_at)) => DisruptionLeaseResponse {
             broker_id: lease.broker.0,
@@ -102,10 +102,10 @@ fn tell(shared: &Shared, answer: DisruptionLeaseResponse) -> DisruptionLeaseResp
 
 type Refused = Option<(ErrorCode, i8, String)>;
 
-async fn acquire(shared: &Arc<Shared>, lease: Lease) -> Refused {
-    let voters = voters(shared).await;
-    let at = Arc::clone(shared);
-    let decided = shared.control.decide(move |controller| {
+async fn acquire(active: &Arc<ActiveController>, lease: Lease) -> Refused {
+    let voters = voters(active).await;
+    let at = Arc::clone(active);
+    let decided = active.control.decide(move |controller| {
         let mut at = At::now(&at);
         let (is_over, ttl_ms) = (at.is_over(controller), lease.ttl_ms);
         let decision = controller.acquire_lease(lease, is_over, &voters);
@@ -128,9 +128,9 @@ async fn acquire(shared: &Arc<Shared>, lease: Lease) -> Refused {
     }
 }
 
-async fn renew(shared: &Arc<Shared>, asked: Lease) -> Refused {
-    let at = Arc::clone(shared);
-    let decided = shared.control.decide(move |controller| {
+async fn renew(active: &Arc<ActiveController>, asked: Lease) -> Refused {
+    let at = Arc::clone(active);
+    let decided = active.control.decide(move |controller| {
         let mut at = At::now(&at);
         let is_over = at.is_over(controller);
         let decision = controller.renew_lease(asked.broker, &asked.holder, is_over);
@@ -142,19 +142,19 @@ async fn renew(shared: &Arc<Shared>, asked: Lease) -> Refused {
     kept(decided.await)
 }
 
-async fn release(shared: &Arc<Shared>, asked: Lease) -> Refused {
+async fn release(active: &Arc<ActiveController>, asked: Lease) -> Refused {
     let release = move |c: &Controller<'_>| c.release_lease(asked.broker, &asked.holder);
-    kept(shared.control.decide(release).await)
+    kept(active.control.decide(release).await)
 }
 
 /// Makes sure that what this node knows of the lease is what holds.
-async fn confirm(shared: &Arc<Shared>) -> Refused {
+async fn confirm(active: &Arc<ActiveController>) -> Refused {
     let nothing = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
-    let error = shared.control.decide(nothing).await.err()?;
+    let error = active.control.decide(nothing).await.err()?;
     Some((error.code(), 0, error.to_string()))
 }
 
-fn kept(decided: Result<Result<(), NotHeld>, crate::metadata::CommitError>) -> Refused {
+fn kept(decided: Result<Result<(), NotHeld>, CommitError>) -> Refused {
     match decided {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some((ErrorCode::InvalidRequest, NOT_HELD, error.to_string())),
@@ -162,39 +162,29 @@ fn kept(decided: Result<Result<(), NotHeld>, crate::metadata::CommitError>) -> R
     }
 }
 
-impl KafkaCode for AcquireLeaseError {
-    fn code(&self) -> ErrorCode {
-        match self {
-            Self::Held(_) | Self::Unsafe { .. } => ErrorCode::PolicyViolation,
-            Self::UnknownBroker(unknown) => unknown.code(),
-            Self::Request(_) => ErrorCode::InvalidRequest,
-        }
-    }
-}
-
 /// Ends the lease when its time has run out, for ever. Only the active controller counts.
-pub(crate) async fn watch_lease(shared: Arc<Shared>) {
-    let clock = Arc::clone(&shared.world.clock);
-    let (mut leaderships, mut states) = (shared.leaderships(), shared.states());
+pub(crate) async fn watch_lease(active: Arc<ActiveController>) {
+    let clock = Arc::clone(&active.node.world.clock);
+    let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
     loop {
         let term = leaderships.borrow_and_update().active_term();
         let state = Arc::clone(&states.borrow_and_update());
-        let ends_at =
-            term.and_then(|term| At::now(&shared).clock.ends_at(&state.image, term, shared.now()));
+        let ends_at = term
+            .and_then(|term| At::now(&active).clock.ends_at(&state.image, term, active.node.now()));
         tokio::select! {
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
             changed = states.changed() => if changed.is_err() { return },
             () = clock.sleep_until(ends_at.unwrap_or(Duration::MAX)), if ends_at.is_some() => {
-                end(&shared).await;
+                end(&active).await;
             }
         }
     }
 }
 
-async fn end(shared: &Arc<Shared>) {
-    let at = Arc::clone(shared);
-    let decided = shared.control.decide(move |controller| {
+async fn end(active: &Arc<ActiveController>) {
+    let at = Arc::clone(active);
+    let decided = active.control.decide(move |controller| {
         // It may have been renewed meanwhile.
         let is_over = At::now(&at).is_over(controller);
         let nothing = Decision { records: Vec::new(), reply: () };
@@ -202,6 +192,6 @@ async fn end(shared: &Arc<Shared>) {
     });
     if let Err(error) = decided.await {
         tracing::debug!(%error, "cannot release the expired disruption lease; will retry");
-        shared.world.clock.sleep(PAUSE).await;
+        active.node.world.clock.sleep(PAUSE).await;
     }
 }

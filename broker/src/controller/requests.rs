@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::metadata::{
-    AlterPartition, AlterPartitionError, Heartbeat, RegisterBrokerError, Registration,
-    SupportedFeature,
+    AlterPartition, Heartbeat, RegisterBrokerError, Registration, SupportedFeature,
 };
 use engine::sessions::Event;
 use engine::{BrokerId, LeaderEpoch};
@@ -20,20 +19,18 @@ use wire::{
 };
 use world::tasks::spawn_local;
 
-use super::link::Ask;
 use super::sessions::hear;
-use super::{departures, fenced};
-use crate::api::KafkaCode;
-use crate::shared::Shared;
+use super::{ActiveController, Ask, fenced, pending_isr_removals};
+use crate::errors::KafkaCode;
 
 impl Ask for BrokerRegistrationRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> BrokerRegistrationResponse {
+    async fn answer(self, active: &Arc<ActiveController>) -> BrokerRegistrationResponse {
         let refused = |code: ErrorCode| BrokerRegistrationResponse {
             error_code: code.number(),
             broker_epoch: -1,
             ..Default::default()
         };
-        if *self.cluster_id != *shared.cluster_id {
+        if *self.cluster_id != *active.node.cluster_id {
             return refused(ErrorCode::InconsistentClusterId);
         }
         let id = BrokerId(self.broker_id);
@@ -42,7 +39,7 @@ impl Ask for BrokerRegistrationRequest {
             host: listener.host.to_string(),
             port: listener.port,
         });
-        let settings = &shared.state().settings;
+        let settings = &active.node.state().settings;
         let mut names = self.listeners.iter().map(|listener| &*listener.name);
         let is_controller_only = names.all(|name| settings.broker.is_controllers(name));
         let features = self.features.iter().map(|feature| SupportedFeature {
@@ -61,8 +58,8 @@ impl Ask for BrokerRegistrationRequest {
             predecessor_is_alive: false,
             is_controller_only,
         };
-        let cluster_id = Arc::clone(&shared.cluster_id);
-        let decided = shared.control.decide_and_count(move |controller, changes| {
+        let cluster_id = Arc::clone(&active.node.cluster_id);
+        let decided = active.control.decide_and_count(move |controller, changes| {
             let known = controller.image.broker(registration.id);
             // Whoever is not fenced was heard of within its session.
             let predecessor_is_alive = known.is_some_and(|known| !known.fenced);
@@ -76,7 +73,7 @@ impl Ask for BrokerRegistrationRequest {
         });
         match decided.await {
             Ok(Ok(broker_epoch)) => {
-                hear(shared, Event::Heard { id, epoch: broker_epoch });
+                hear(active, Event::Heard { id, epoch: broker_epoch });
                 BrokerRegistrationResponse { broker_epoch, ..Default::default() }
             }
             Ok(Err(error)) => {
@@ -94,10 +91,10 @@ impl Ask for BrokerRegistrationRequest {
 }
 
 impl Ask for BrokerHeartbeatRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> BrokerHeartbeatResponse {
+    async fn answer(self, active: &Arc<ActiveController>) -> BrokerHeartbeatResponse {
         let (id, epoch) = (BrokerId(self.broker_id), self.broker_epoch);
         let obeyed = u64::try_from(self.current_metadata_offset).unwrap_or(0);
-        let is_caught_up = fenced::knows_why(shared, id, obeyed);
+        let is_caught_up = fenced::knows_why(active, id, obeyed);
         let heartbeat = Heartbeat {
             id,
             epoch,
@@ -110,11 +107,11 @@ impl Ask for BrokerHeartbeatRequest {
             is_fenced: true,
             ..Default::default()
         };
-        let state = shared.state();
+        let state = active.node.state();
         let is_known = state.image.broker(id).is_some_and(|broker| broker.epoch == epoch);
-        let asked = is_known.then(|| Asked::begin(shared, id, epoch));
+        let asked = is_known.then(|| Asked::begin(active, id, epoch));
         if is_known {
-            let let_go = departures::let_go(Arc::clone(shared), id, obeyed);
+            let let_go = pending_isr_removals::let_go(Arc::clone(active), id, obeyed);
             // Whoever is about to stop is told whether that was all. Others lead on, while it is decided.
             if self.want_shut_down {
                 let_go.await;
@@ -123,11 +120,11 @@ impl Ask for BrokerHeartbeatRequest {
             }
         }
         // Its lease to lead must not end because something else takes long to commit.
-        let decided = match shared.control.look(move |it| it.heartbeat(heartbeat)).await {
+        let decided = match active.control.look(move |it| it.heartbeat(heartbeat)).await {
             Some(reply) => Ok(reply),
             None => {
-                let at = Arc::clone(shared);
-                let decided = shared.control.decide(move |controller| {
+                let at = Arc::clone(active);
+                let decided = active.control.decide(move |controller| {
                     let decision = controller.heartbeat(heartbeat);
                     if decision.reply.as_ref().is_ok_and(|reply| !reply.is_fenced) {
                         fenced::let_in(&at, id);
@@ -138,17 +135,17 @@ impl Ask for BrokerHeartbeatRequest {
             }
         };
         if asked.is_none() && matches!(decided, Ok(Ok(_))) {
-            hear(shared, Event::Heard { id, epoch });
+            hear(active, Event::Heard { id, epoch });
         }
         drop(asked);
         match decided {
             Ok(Ok(reply)) => {
-                departures::look(shared);
+                pending_isr_removals::look(active);
                 BrokerHeartbeatResponse {
                     is_caught_up,
                     is_fenced: reply.is_fenced,
                     should_shut_down: reply.should_shut_down,
-                    unknown: session_field(shared),
+                    unknown: session_field(active),
                     ..Default::default()
                 }
             }
@@ -161,15 +158,15 @@ impl Ask for BrokerHeartbeatRequest {
 /// The field of a heartbeat's answer that tells the controller's `broker.session.timeout.ms`. Kafka has none for that.
 const SESSION_TAG: u32 = 10_000;
 
-fn session_field(shared: &Shared) -> TaggedFields {
-    let timeout_ms = shared.state().settings.broker.broker_session_timeout_ms;
+fn session_field(active: &ActiveController) -> TaggedFields {
+    let timeout_ms = active.node.state().settings.broker.broker_session_timeout_ms;
     let mut fields = TaggedFields::EMPTY;
     fields.push(SESSION_TAG, Bytes::copy_from_slice(&timeout_ms.to_be_bytes()));
     fields
 }
 
 /// How long a broker that was answered this may be silent before it is fenced; `None` if an older version answered.
-pub(super) fn session_told(answer: &BrokerHeartbeatResponse) -> Option<Duration> {
+pub(crate) fn session_told(answer: &BrokerHeartbeatResponse) -> Option<Duration> {
     let field = answer.unknown.as_slice().iter().find(|field| field.tag == SESSION_TAG)?;
     let timeout_ms = u32::from_be_bytes(field.bytes[..].try_into().ok()?);
     Some(Duration::from_millis(u64::from(timeout_ms)))
@@ -178,26 +175,26 @@ pub(super) fn session_told(answer: &BrokerHeartbeatResponse) -> Option<Duration>
 /// A broker that waits for the answer to its heartbeat is not silent. Whatever the answer is, and if the connection ends
 /// before there is any, the next word is the broker's.
 struct Asked<'a> {
-    shared: &'a Shared,
+    active: &'a ActiveController,
     id: BrokerId,
     epoch: i64,
 }
 
 impl<'a> Asked<'a> {
-    fn begin(shared: &'a Shared, id: BrokerId, epoch: i64) -> Self {
-        hear(shared, Event::Asked { id, epoch });
-        Self { shared, id, epoch }
+    fn begin(active: &'a ActiveController, id: BrokerId, epoch: i64) -> Self {
+        hear(active, Event::Asked { id, epoch });
+        Self { active, id, epoch }
     }
 }
 
 impl Drop for Asked<'_> {
     fn drop(&mut self) {
-        hear(self.shared, Event::Answered { id: self.id, epoch: self.epoch });
+        hear(self.active, Event::Answered { id: self.id, epoch: self.epoch });
     }
 }
 
 impl Ask for AlterPartitionRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> AlterPartitionResponse {
+    async fn answer(self, active: &Arc<ActiveController>) -> AlterPartitionResponse {
         let (leader, epoch) = (BrokerId(self.broker_id), self.broker_epoch);
         let asked = self.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| AlterPartition {
@@ -217,7 +214,7 @@ impl Ask for AlterPartitionRequest {
             error_code: code.number(),
             ..Default::default()
         };
-        let decided = shared
+        let decided = active
             .control
             .decide(move |controller| controller.alter_partitions(leader, epoch, asked));
         let results = match decided.await {
@@ -256,12 +253,12 @@ impl Ask for AlterPartitionRequest {
 }
 
 impl Ask for AllocateProducerIdsRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> AllocateProducerIdsResponse {
+    async fn answer(self, active: &Arc<ActiveController>) -> AllocateProducerIdsResponse {
         #[expect(
             clippy::redundant_closure_for_method_calls,
             reason = "the method alone is not general enough over the controller's lifetime"
         )]
-        let decided = shared.control.decide(|controller| controller.allocate_producer_ids()).await;
+        let decided = active.control.decide(|controller| controller.allocate_producer_ids()).await;
         match decided {
             Ok(block) => AllocateProducerIdsResponse {
                 producer_id_start: block.first,
@@ -277,22 +274,7 @@ impl Ask for AllocateProducerIdsRequest {
 }
 
 impl Ask for CreateTopicsRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> CreateTopicsResponse {
-        crate::api::create_topics(shared, self).await
-    }
-}
-
-impl KafkaCode for AlterPartitionError {
-    fn code(&self) -> ErrorCode {
-        match self {
-            Self::UnknownTopicId => ErrorCode::UnknownTopicId,
-            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
-            Self::NotController => ErrorCode::NotController,
-            Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
-            Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
-            Self::Request(_) => ErrorCode::InvalidRequest,
-            Self::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
-            Self::NewLeaderElected => ErrorCode::NewLeaderElected,
-        }
+    async fn answer(self, active: &Arc<ActiveController>) -> CreateTopicsResponse {
+        super::create_topics::create(active, self).await
     }
 }

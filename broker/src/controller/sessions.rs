@@ -1,7 +1,6 @@
 //! Which brokers are heard of. Lives on the control thread; acts only while this node is the active
 //! controller. What a silence means is decided by [`engine::sessions`].
 
-use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use futures_util::future::join_all;
 use tokio::sync::Notify;
 use world::tasks::spawn_local;
 
-use crate::shared::Shared;
+use super::ActiveController;
 
 /// Pause after a fence could not be decided.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -23,93 +22,99 @@ const KNOCK_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Whom this node hears of. Told from any thread.
 #[derive(Default)]
-pub(crate) struct Heard {
+pub(crate) struct HeartbeatTracker {
     sessions: Mutex<Sessions>,
     /// Another session may be the next to end.
     stirred: Notify,
 }
 
-impl Heard {
+impl HeartbeatTracker {
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
         self.sessions.lock().expect("no panic while it is held")
     }
 }
 
 /// Takes what was heard of a broker. It counts once this node is the active controller.
-pub(crate) fn hear(shared: &Shared, event: Event) {
-    let _ = step(shared, event);
-    shared.heard.stirred.notify_one();
+pub(crate) fn hear(active: &ActiveController, event: Event) {
+    let _ = step(active, event);
+    active.heartbeats.stirred.notify_one();
 }
 
 /// Whom to fence.
-fn step(shared: &Shared, event: Event) -> Vec<Effect> {
-    let config = session_config(shared);
-    shared.heard.sessions().step(event, &config, shared.now())
+fn step(active: &ActiveController, event: Event) -> Vec<Effect> {
+    let config = session_config(active);
+    active.heartbeats.sessions().step(event, &config, active.node.now())
 }
 
 /// Fences the silent, for ever.
-pub(crate) async fn watch_sessions(shared: Arc<Shared>) {
-    let clock = Arc::clone(&shared.world.clock);
-    let mut leaderships = shared.leaderships();
-    let mut active = None;
+pub(crate) async fn watch_sessions(
+    active: Arc<ActiveController>,
+    longest_session: impl Fn() -> Duration,
+) {
+    let clock = Arc::clone(&active.node.world.clock);
+    let mut leaderships = active.node.leaderships();
+    let mut active_term = None;
     loop {
         let term = leaderships.borrow_and_update().active_term();
-        if term != active {
-            active = term;
-            if active.is_some() {
-                begin(&shared);
-                knock(&shared);
+        if term != active_term {
+            active_term = term;
+            if active_term.is_some() {
+                begin(&active, longest_session());
+                knock(&active);
             }
         }
-        let deadline = active.and_then(|_| shared.heard.sessions().next_deadline());
+        let deadline = active_term.and_then(|_| active.heartbeats.sessions().next_deadline());
         tokio::select! {
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
             () = clock.sleep_until(deadline.unwrap_or(Duration::MAX)), if deadline.is_some() => {
-                if !fence_silent(&shared, active.unwrap_or_default()).await {
+                if !fence_silent(&active, active_term.unwrap_or_default()).await {
                     clock.sleep(PAUSE).await;
                 }
             }
-            () = shared.heard.stirred.notified() => {}
+            () = active.heartbeats.stirred.notified() => {}
         }
     }
 }
 
 /// Forgets what was heard before this node became the active controller.
-fn begin(shared: &Shared) {
-    let mut config = session_config(shared);
+fn begin(active: &ActiveController, longest_session: Duration) {
+    let mut config = session_config(active);
     // The previous controller may have had a longer session timeout, and its leases still run.
-    config.timeout = config.timeout.max(shared.membership.longest_session());
+    config.timeout = config.timeout.max(longest_session);
     // Held before the state is read: whoever is let in meanwhile is heard of behind it.
-    let mut sessions = shared.heard.sessions();
-    let state = shared.state();
+    let mut sessions = active.heartbeats.sessions();
+    let state = active.node.state();
     let known = state.image.brokers().filter(|(_, broker)| !broker.fenced);
     let known = known.map(|(id, broker)| (id, broker.epoch)).collect();
-    let _ = sessions.step(Event::BecameController(known), &config, shared.now());
+    let _ = sessions.step(Event::BecameController(known), &config, active.node.now());
 }
 
 /// Tries once to reach every broker that may lead. An election often has a reason: where nobody listens
 /// any more, nobody has to be waited for.
-fn knock(shared: &Arc<Shared>) {
-    let state = shared.state();
-    let others = state.image.live_brokers().map(|(id, _)| id).filter(|id| *id != shared.node);
+fn knock(active: &Arc<ActiveController>) {
+    let state = active.node.state();
+    let others = state.image.live_brokers().map(|(id, _)| id).filter(|id| *id != active.node.id);
     for id in others {
-        let shared = Arc::clone(shared);
+        let active = Arc::clone(active);
         spawn_local(async move {
-            knock_at(&shared, id).await;
+            knock_at(&active, id).await;
         });
     }
 }
 
 /// The connection that a broker's heartbeats came by has ended. That may be the end of its process, of which some
 /// sockets go before others: looks a few times whether anybody listens there.
-pub(crate) fn connection_lost(shared: &Arc<Shared>, id: BrokerId) {
-    let shared = Arc::clone(shared);
+pub(crate) fn connection_lost(active: &Arc<ActiveController>, id: BrokerId) {
+    let active = Arc::clone(active);
     spawn_local(async move {
         for pause in KNOCKS_MS.map(Duration::from_millis) {
-            shared.world.clock.sleep(pause).await;
-            let is_matter_of_ours = shared.leadership().active_term().is_some();
-            if !is_matter_of_ours || shared.is_stopping() || knock_at(&shared, id).await {
+            active.node.world.clock.sleep(pause).await;
+            let is_matter_of_ours = active.node.leadership().active_term().is_some();
+            if !is_matter_of_ours
+                || active.node.lifecycle.is_stopping()
+                || knock_at(&active, id).await
+            {
                 return;
             }
         }
@@ -117,37 +122,41 @@ pub(crate) fn connection_lost(shared: &Arc<Shared>, id: BrokerId) {
 }
 
 /// Whether nobody listens at a broker's address, which is taken note of.
-async fn knock_at(shared: &Arc<Shared>, id: BrokerId) -> bool {
-    let Some((host, port)) = shared.address_of(id) else { return false };
-    let refused = |error: &std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
+async fn knock_at(active: &Arc<ActiveController>, id: BrokerId) -> bool {
+    let Some((host, port)) = active.node.address_of(id) else { return false };
+
     let nobody = tokio::select! {
         biased;
-        opened = shared.world.net.connect(&host, port) => opened.err().as_ref().is_some_and(refused),
-        () = shared.world.clock.sleep(KNOCK_TIMEOUT) => false,
+        refused = active.node.peers.is_refused(&host, port) => refused,
+        () = active.node.world.clock.sleep(KNOCK_TIMEOUT) => false,
     };
     if nobody {
-        hear(shared, Event::ConnectionRefused { id });
+        hear(active, Event::ConnectionRefused { id });
     }
     nobody
 }
 
 /// Has all be fenced whose sessions have ended; whether that could be decided. Asked together, they share a
 /// proposal.
-async fn fence_silent(shared: &Arc<Shared>, term: u64) -> bool {
-    let silent = step(shared, Event::Tick).into_iter();
-    let fences = silent.map(|Effect::Fence { id, epoch }| fence(shared, term, id, epoch));
+async fn fence_silent(active: &Arc<ActiveController>, term: u64) -> bool {
+    let silent = step(active, Event::Tick).into_iter();
+    let fences = silent.map(|Effect::Fence { id, epoch }| fence(active, term, id, epoch));
     join_all(fences).await.into_iter().all(|done| done)
 }
 
-async fn fence(shared: &Arc<Shared>, term: u64, id: BrokerId, epoch: i64) -> bool {
-    let at = Arc::clone(shared);
+async fn fence(active: &Arc<ActiveController>, term: u64, id: BrokerId, epoch: i64) -> bool {
+    let at = Arc::clone(active);
     // A broker that shut down gracefully is expected to stop its heartbeats.
-    let is_expected =
-        shared.state().image.broker(id).is_some_and(|it| it.fenced || it.in_controlled_shutdown);
-    let decided = shared.control.decide(move |controller| {
+    let is_expected = active
+        .node
+        .state()
+        .image
+        .broker(id)
+        .is_some_and(|it| it.fenced || it.in_controlled_shutdown);
+    let decided = active.control.decide(move |controller| {
         // It may have been heard of meanwhile, here or by a controller between two terms of this one.
-        let is_alive = at.heard.sessions().is_alive(id, at.now());
-        if is_alive || at.leadership().active_term() != Some(term) {
+        let is_alive = at.heartbeats.sessions().is_alive(id, at.node.now());
+        if is_alive || at.node.leadership().active_term() != Some(term) {
             return Decision { records: Vec::new(), reply: Ok(false) };
         }
         let Decision { records, reply } = controller.fence_broker(id, epoch, true);
@@ -164,13 +173,13 @@ async fn fence(shared: &Arc<Shared>, term: u64, id: BrokerId, epoch: i64) -> boo
         Err(error) => tracing::debug!(%error, "cannot fence the broker; will retry"),
     }
     if decided.is_ok() {
-        let _ = step(shared, Event::Fenced { id, epoch });
+        let _ = step(active, Event::Fenced { id, epoch });
     }
     decided.is_ok()
 }
 
-fn session_config(shared: &Shared) -> SessionConfig {
-    let state = shared.state();
+fn session_config(active: &ActiveController) -> SessionConfig {
+    let state = active.node.state();
     let millis = |value: i32| Duration::from_millis(u64::from(value.unsigned_abs()));
     SessionConfig {
         timeout: millis(state.settings.broker.broker_session_timeout_ms),

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use world::tasks::spawn_local;
 
-use crate::shared::Shared;
+use super::ActiveController;
 
 /// Pause after it could not be decided.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Has partitions go on that waited for more replicas than the setting now asks for.
-pub(crate) async fn settle(shared: &Arc<Shared>) {
-    let shared = Arc::clone(shared);
+pub(crate) async fn settle(active: &Arc<ActiveController>) {
+    let active = Arc::clone(active);
     // Whoever changed the setting may go before this is done.
     let settled = spawn_local(async move {
-        if !is_settled(&shared).await {
+        if !is_settled(&active).await {
             tracing::warn!(
                 "the new min.insync.replicas has not been applied to all partitions yet"
             );
@@ -27,29 +27,29 @@ pub(crate) async fn settle(shared: &Arc<Shared>) {
 }
 
 /// The same whenever this node becomes the active controller, for ever.
-pub(crate) async fn settle_as_controller(shared: Arc<Shared>) {
-    let mut leaderships = shared.leaderships();
+pub(crate) async fn settle_as_controller(active: Arc<ActiveController>) {
+    let mut leaderships = active.node.leaderships();
     let mut settled = None;
     loop {
         let term = leaderships.borrow_and_update().active_term();
         let is_due = term.is_some() && term != settled;
-        if is_due && is_settled(&shared).await {
+        if is_due && is_settled(&active).await {
             settled = term;
             continue;
         }
         tokio::select! {
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
-            () = shared.world.clock.sleep(PAUSE), if is_due => {}
+            () = active.node.world.clock.sleep(PAUSE), if is_due => {}
         }
     }
 }
 
-async fn is_settled(shared: &Shared) -> bool {
+async fn is_settled(active: &ActiveController) -> bool {
     #[expect(
         clippy::redundant_closure_for_method_calls,
         reason = "the method alone is not general enough over the controller's lifetime"
     )]
-    let decided = shared.control.decide(|controller| controller.settle_partitions()).await;
+    let decided = active.control.decide(|controller| controller.settle_partitions()).await;
     decided.is_ok()
 }

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use engine::metadata::{CommitTier, CommitTierError};
+use engine::metadata::CommitTier;
 use engine::tier::{ObjectId, Tier};
 use engine::{BrokerId, LeaderEpoch};
 use wire::{CommitTierRequest, CommitTierResponse, ErrorCode, Str};
 
-use super::link::Ask;
-use crate::api::KafkaCode;
-use crate::shared::Shared;
+use super::{ActiveController, Ask};
+use crate::errors::KafkaCode;
 
 impl Ask for CommitTierRequest {
-    async fn answer(self, shared: &Arc<Shared>) -> CommitTierResponse {
+    async fn answer(self, active: &Arc<ActiveController>) -> CommitTierResponse {
         let refused = |code: ErrorCode, why: String| CommitTierResponse {
             error_code: code.number(),
             error_message: Some(Str::from(why)),
@@ -39,26 +38,11 @@ impl Ask for CommitTierRequest {
             },
         };
         let decided =
-            shared.control.decide(move |controller| controller.commit_tier(leader, epoch, asked));
+            active.control.decide(move |controller| controller.commit_tier(leader, epoch, asked));
         match decided.await {
             Ok(Ok(())) => CommitTierResponse::default(),
             Ok(Err(error)) => refused(error.code(), error.to_string()),
             Err(error) => refused(error.code(), error.to_string()),
-        }
-    }
-}
-
-impl KafkaCode for CommitTierError {
-    fn code(&self) -> ErrorCode {
-        match self {
-            Self::LevelTooLow(error) => error.code(),
-            Self::UnknownBroker(_) => ErrorCode::StaleBrokerEpoch,
-            Self::UnknownTopicId => ErrorCode::UnknownTopicId,
-            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
-            Self::NotController => ErrorCode::NotController,
-            Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
-            Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
-            Self::Request(_) => ErrorCode::InvalidRequest,
         }
     }
 }

@@ -22,11 +22,12 @@ use tokio::sync::{Notify, oneshot};
 use wire::record::{BatchBuilder, Codec};
 use world::tasks::spawn_local;
 
-use super::Unavailable;
-use super::load;
-use crate::partition::{Acks, AppendOutcome, FetchWait, PartitionId, Refused};
-use crate::shard::Shard;
-use crate::shared::Held;
+use super::{Unavailable, load};
+use crate::ids::PartitionId;
+use crate::memory::{Allowance, Held};
+use crate::partition::{Acks, AppendOutcome, FetchWait, Refused};
+use crate::replica_manager::ReplicaManager;
+use crate::tier::Tiers;
 
 /// Pause before a log that could not be read or written is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -36,7 +37,9 @@ type Told<T> = Result<T, Unavailable>;
 /// The groups of one partition of `__consumer_offsets`.
 pub(crate) struct Host {
     id: PartitionId,
-    shard: Weak<Shard>,
+    replicas: Weak<ReplicaManager>,
+    tiers: Arc<Tiers>,
+    memory: Allowance,
     /// `None` while loading.
     active: RefCell<Option<Active>>,
     log: Cell<Log>,
@@ -77,10 +80,17 @@ struct Release {
 }
 
 impl Host {
-    pub(super) fn start(shard: &Rc<Shard>, id: PartitionId) -> Rc<Self> {
+    pub(super) fn start(
+        replicas: &Rc<ReplicaManager>,
+        tiers: &Arc<Tiers>,
+        memory: &Allowance,
+        id: PartitionId,
+    ) -> Rc<Self> {
         let host = Rc::new(Self {
             id,
-            shard: Rc::downgrade(shard),
+            replicas: Rc::downgrade(replicas),
+            tiers: Arc::clone(tiers),
+            memory: memory.clone(),
             active: RefCell::new(None),
             log: Cell::new(Log::Unread),
             refused_since: Cell::new(None),
@@ -90,9 +100,9 @@ impl Host {
             releases_due: Notify::new(),
         });
         // Partitions are opened by their first request, which must not be refused for that.
-        if let Some(groups) = load::empty(shard, id) {
+        if let Some(groups) = load::empty(replicas, id) {
             host.log.set(Log::Read);
-            host.activate(shard, groups);
+            host.activate(replicas, groups);
         }
         spawn_local(Rc::clone(&host).live());
         spawn_local(Rc::clone(&host).release());
@@ -105,7 +115,7 @@ impl Host {
     }
 
     /// Why it cannot be asked while it is not active.
-    fn hindrance(&self) -> Unavailable {
+    fn unavailable(&self) -> Unavailable {
         match self.log.get() {
             Log::Unread | Log::Read => Unavailable::Loading,
             Log::Unreadable => Unavailable::NotCoordinator,
@@ -113,10 +123,10 @@ impl Host {
     }
 
     /// Whether the log would take records now.
-    fn check_log(&self, shard: &Rc<Shard>) -> Told<()> {
-        let taken = shard.takes_batches(self.id, Origin::Coordinator, Acks::All);
+    fn check_log(&self, replicas: &Rc<ReplicaManager>) -> Told<()> {
+        let taken = replicas.takes_batches(self.id, Origin::Coordinator, Acks::All);
         if taken.is_err() {
-            self.stand_still(shard.now());
+            self.stand_still(replicas.now());
         }
         taken.map_err(|refused| match refused {
             Refused::NotEnoughReplicas { .. } => Unavailable::TooFewReplicas,
@@ -144,26 +154,26 @@ impl Host {
     }
 
     /// Takes a request; the answer comes through the channel.
-    pub(super) fn ask(&self, request: Request) -> Told<oneshot::Receiver<Told<Reply>>> {
-        let shard = self.shard.upgrade().ok_or(Unavailable::NotCoordinator)?;
+    pub(crate) fn ask(&self, request: Request) -> Told<oneshot::Receiver<Told<Reply>>> {
+        let replicas = self.replicas.upgrade().ok_or(Unavailable::NotCoordinator)?;
         let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.hindrance())?;
-        self.check_log(&shard)?;
-        let now = shard.now();
+        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
+        self.check_log(&replicas)?;
+        let now = replicas.now();
         self.go_on(&mut active.groups, now);
         let token = Token(active.next_token);
         active.next_token += 1;
         let (tell, told) = oneshot::channel();
         active.open.insert(token, tell);
         let effects = active.groups.step(token, request, now);
-        self.carry_out(&shard, active, effects);
+        self.carry_out(&replicas, active, effects);
         Ok(told)
     }
 
     /// What is answered at once, because nothing of it is written.
-    pub(super) fn look<R>(&self, look: impl FnOnce(&mut Groups) -> R) -> Told<R> {
+    pub(crate) fn look<R>(&self, look: impl FnOnce(&mut Groups) -> R) -> Told<R> {
         let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.hindrance())?;
+        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         let before = active.groups.next_deadline();
         let seen = look(&mut active.groups);
         if active.groups.next_deadline() != before {
@@ -173,13 +183,13 @@ impl Host {
     }
 
     /// Tells through the channel when none of these offsets is on its way any more.
-    pub(super) fn settle(
+    pub(crate) fn settle(
         &self,
         group: &str,
         wanted: &OffsetsWanted,
     ) -> Told<oneshot::Receiver<Told<()>>> {
         let mut active = self.active.borrow_mut();
-        let active = active.as_mut().ok_or_else(|| self.hindrance())?;
+        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         let (tell, told) = oneshot::channel();
         let send: Box<dyn FnOnce(Told<()>)> = Box::new(move |committed: Told<()>| {
             // The asker may have gone.
@@ -207,17 +217,17 @@ impl Host {
     }
 
     /// Appends the records as one batch, and queues the replies behind it.
-    fn carry_out(&self, shard: &Rc<Shard>, active: &mut Active, effects: Effects) {
+    fn carry_out(&self, replicas: &Rc<ReplicaManager>, active: &mut Active, effects: Effects) {
         active.held.keep(active.groups.member_bytes());
         let Effects { records, replies } = effects;
         let committed = (!records.is_empty()).then(|| {
             let mut batch = BatchBuilder::new(Codec::None);
-            let timestamp = shard.now().wall_ms;
+            let timestamp = replicas.now().wall_ms;
             for record in records {
                 batch.push(&record.into_record(timestamp));
             }
             let (tell, told) = oneshot::channel();
-            shard.append(self.id, batch.finish(), Origin::Coordinator, Acks::All, tell);
+            replicas.append(self.id, batch.finish(), Origin::Coordinator, Acks::All, tell);
             told
         });
         if committed.is_some() || !replies.is_empty() {
@@ -308,41 +318,41 @@ impl Host {
     /// Loads, then lets time pass; again after a failure.
     async fn live(self: Rc<Self>) {
         while !self.closed.get() {
-            let Some(shard) = self.shard.upgrade() else { return };
+            let Some(replicas) = self.replicas.upgrade() else { return };
             let is_active = self.active.borrow().is_some();
-            let loaded = if is_active { Ok(()) } else { self.load(&shard).await };
+            let loaded = if is_active { Ok(()) } else { self.load(&replicas).await };
             match loaded {
                 Ok(()) if self.closed.get() => return,
-                Ok(()) => self.pass_time(&shard).await,
+                Ok(()) => self.pass_time(&replicas).await,
                 Err(error) => {
                     let partition = format!("{CONSUMER_OFFSETS}-{}", self.id.index);
                     tracing::error!(%partition, error, "cannot load groups");
                 }
             }
-            shard.shared.world.clock.sleep(RETRY_PAUSE).await;
+            replicas.node.world.clock.sleep(RETRY_PAUSE).await;
         }
     }
 
     /// Replays the log and starts serving its groups.
-    async fn load(self: &Rc<Self>, shard: &Rc<Shard>) -> Result<(), String> {
-        let loaded = load::groups(shard, self.id).await;
+    async fn load(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) -> Result<(), String> {
+        let loaded = load::groups(replicas, &self.tiers, self.id).await;
         self.log.set(if loaded.is_ok() { Log::Read } else { Log::Unreadable });
         let (groups, end) = loaded?;
-        self.until_committed(shard, end).await;
-        self.activate(shard, groups);
+        self.until_committed(replicas, end).await;
+        self.activate(replicas, groups);
         Ok(())
     }
 
-    fn activate(self: &Rc<Self>, shard: &Rc<Shard>, mut groups: Groups) {
-        let effects = groups.loaded(shard.now());
+    fn activate(self: &Rc<Self>, replicas: &Rc<ReplicaManager>, mut groups: Groups) {
+        let effects = groups.loaded(replicas.now());
         let mut active = Active {
             groups,
-            held: shard.shared.group_members.hold(0),
+            held: self.memory.hold(0),
             next_token: 0,
             open: BTreeMap::new(),
             releases: VecDeque::new(),
         };
-        self.carry_out(shard, &mut active, effects);
+        self.carry_out(replicas, &mut active, effects);
         if !self.closed.get() {
             *self.active.borrow_mut() = Some(active);
             self.releases_due.notify_one();
@@ -355,12 +365,12 @@ impl Host {
     }
 
     /// What was read from the log may be lost until it is committed, and so is told to nobody before.
-    async fn until_committed(&self, shard: &Rc<Shard>, end: Offset) {
+    async fn until_committed(&self, replicas: &Rc<ReplicaManager>, end: Offset) {
         while !self.closed.get() {
             let wait = FetchWait::new(1);
             {
                 // A partition that is gone is another's, who closes this.
-                let Ok(partition) = shard.partition(self.id) else { return };
+                let Ok(partition) = replicas.partition(self.id) else { return };
                 let mut partition = partition.borrow_mut();
                 if partition.log.state().high_watermark() >= end {
                     return;
@@ -376,9 +386,9 @@ impl Host {
     }
 
     /// Ticks, expires and forgets until the groups are abandoned; not while the log takes nothing.
-    async fn pass_time(self: &Rc<Self>, shard: &Rc<Shard>) {
-        let clock = &shard.shared.world.clock;
-        let mut expire_at = shard.now().after(expiry_interval(shard));
+    async fn pass_time(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) {
+        let clock = &replicas.node.world.clock;
+        let mut expire_at = replicas.now().after(expiry_interval(replicas));
         loop {
             let deadline = match &*self.active.borrow() {
                 Some(active) => active.groups.next_deadline(),
@@ -390,12 +400,12 @@ impl Host {
                 () = self.stirred.notified() => {}
                 () = clock.sleep_until(wake_at) => {}
             }
-            let now = shard.now();
+            let now = replicas.now();
             let is_due = now.tick >= wake_at || !self.deleted.borrow().is_empty();
             if !is_due && self.refused_since.get().is_none() {
                 continue;
             }
-            if self.check_log(shard).is_err() {
+            if self.check_log(replicas).is_err() {
                 clock.sleep(RETRY_PAUSE).await;
                 self.stirred.notify_one();
                 continue;
@@ -407,24 +417,24 @@ impl Host {
             let mut more = !deleted.is_empty();
             while more {
                 let (effects, rest) = active.groups.topics_deleted(&deleted);
-                self.carry_out(shard, active, effects);
+                self.carry_out(replicas, active, effects);
                 more = rest;
             }
             if active.groups.next_deadline().is_some_and(|deadline| deadline <= now.tick) {
                 let effects = active.groups.tick(now);
-                self.carry_out(shard, active, effects);
+                self.carry_out(replicas, active, effects);
             }
             if expire_at <= now.tick {
                 let (effects, more) = active.groups.expire(now);
-                self.carry_out(shard, active, effects);
-                expire_at = if more { now.tick } else { now.after(expiry_interval(shard)) };
+                self.carry_out(replicas, active, effects);
+                expire_at = if more { now.tick } else { now.after(expiry_interval(replicas)) };
             }
         }
     }
 }
 
-fn expiry_interval(shard: &Shard) -> Duration {
-    let state = shard.shared.state();
+fn expiry_interval(replicas: &ReplicaManager) -> Duration {
+    let state = replicas.node.state();
     Duration::from_millis(
         state.settings.broker.offsets_retention_check_interval_ms.unsigned_abs().max(1),
     )

@@ -12,32 +12,37 @@ use storage::{Read, ReadError, ReadRequest};
 use wire::record::{Batches, HEADER_LEN, Limits};
 use world::tasks::{Pool, Turns, blocking};
 
-use crate::partition::PartitionId;
-use crate::shard::Shard;
+use crate::ids::PartitionId;
+use crate::replica_manager::ReplicaManager;
+use crate::tier::Tiers;
 
 /// Bytes of log read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// The groups of a partition whose log is empty; `None` if there is something to read.
-pub(super) fn empty(shard: &Rc<Shard>, id: PartitionId) -> Option<Groups> {
-    let partition = shard.partition(id).ok()?;
+pub(super) fn empty(replicas: &Rc<ReplicaManager>, id: PartitionId) -> Option<Groups> {
+    let partition = replicas.partition(id).ok()?;
     let partition = partition.borrow();
-    let config = group_config(&shard.shared.state().settings.broker, &partition.settings.log);
+    let config = group_config(&replicas.node.state().settings.broker, &partition.settings.log);
     (partition.log.state().end() == 0).then(|| Groups::new(config))
 }
 
 /// Replays the whole log; says where it ends. A record that does not decode is reported and passed over: losing one is
 /// better than losing the coordinator.
-pub(super) async fn groups(shard: &Rc<Shard>, id: PartitionId) -> Result<(Groups, Offset), String> {
-    let partition = shard.partition(id).map_err(|missing| missing.to_string())?;
+pub(super) async fn groups(
+    replicas: &Rc<ReplicaManager>,
+    tiers: &Arc<Tiers>,
+    id: PartitionId,
+) -> Result<(Groups, Offset), String> {
+    let partition = replicas.partition(id).map_err(|missing| missing.to_string())?;
     let log = Arc::clone(&partition.borrow().settings.log);
-    let mut groups = Groups::new(group_config(&shard.shared.state().settings.broker, &log));
+    let mut groups = Groups::new(group_config(&replicas.node.state().settings.broker, &log));
     let mut from = partition.borrow().log.state().start();
     // What is in memory is read without a pause, and all else on the shard would wait for the whole log.
     let mut turns = Turns::after_each(1);
     let told = |error: ReadError| {
         // Whoever asked tells it, and tries again.
-        shard.shared.read_failed(id, &error);
+        replicas.read_failed(id, &error);
         error.to_string()
     };
     loop {
@@ -62,12 +67,12 @@ pub(super) async fn groups(shard: &Rc<Shard>, id: PartitionId) -> Result<(Groups
                     max_bytes: CHUNK_BYTES,
                     at_least_one: true,
                 };
-                let found = shard.shared.tiers.read(id, tier, request).await;
+                let found = tiers.read(id, tier, request).await;
                 found.map_err(|error| error.to_string())?.pieces
             }
             Read::File(file) => match file.try_now() {
                 Err(ReadError::WouldBlock) => {
-                    let tasks = &*shard.shared.world.tasks;
+                    let tasks = &*replicas.node.world.tasks;
                     let read = blocking(tasks, Pool::Read, move || file.run()).await;
                     read.map_err(told)?
                 }

@@ -18,15 +18,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::TopicId;
-use engine::group::{Groups, OffsetsWanted, Progress, Reply, Request};
+use engine::group::{Groups, Progress};
 use engine::metadata::CONSUMER_OFFSETS;
+use wire::ErrorCode;
 use world::Clock;
 
-pub(crate) use host::Host;
-
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::memory::Allowance;
 use crate::metadata::State;
-use crate::partition::PartitionId;
-use crate::shard::Shard;
+use crate::replica_manager::ReplicaManager;
+use crate::tier::Tiers;
+
+pub(crate) use host::Host;
 
 /// Why a group cannot be asked here and now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,36 +49,55 @@ pub(crate) enum Unavailable {
     Slow,
 }
 
+impl KafkaCode for Unavailable {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Loading => ErrorCode::CoordinatorLoadInProgress,
+            Self::NotCoordinator => ErrorCode::NotCoordinator,
+            // As in Kafka, and not REQUEST_TIMED_OUT: clients look for the coordinator again, and then ask it again.
+            Self::TooFewReplicas | Self::Slow => ErrorCode::CoordinatorNotAvailable,
+        }
+    }
+}
+
 /// The coordinators of one shard.
 pub(crate) struct Coordinator {
+    replicas: Rc<ReplicaManager>,
+    tiers: Arc<Tiers>,
+    /// The broker-wide budget for member metadata.
+    pub(crate) memory: Allowance,
     hosts: RefCell<BTreeMap<PartitionId, Rc<Host>>>,
 }
 
 impl Coordinator {
-    pub(crate) fn new() -> Self {
-        Self { hosts: RefCell::default() }
+    pub(crate) fn new(replicas: Rc<ReplicaManager>, tiers: Arc<Tiers>, memory: Allowance) -> Self {
+        Self { replicas, tiers, memory, hosts: RefCell::default() }
     }
 
     /// The host of one partition of `__consumer_offsets`, if this broker leads that; it starts to load
     /// if it is new.
-    pub(crate) fn host(&self, shard: &Rc<Shard>, id: PartitionId) -> Result<Rc<Host>, Unavailable> {
+    pub(crate) fn host(&self, id: PartitionId) -> Result<Rc<Host>, Unavailable> {
         // To open a partition is to take its role: a leader's host begins then.
-        let partition = shard.partition(id).map_err(|_| Unavailable::NotCoordinator)?;
+        let partition = self.replicas.partition(id).map_err(|_| Unavailable::NotCoordinator)?;
         let host = self.hosts.borrow().get(&id).cloned();
         let host = host.ok_or(Unavailable::NotCoordinator)?;
         // One that the controller has not heard lately may have been replaced, and its groups be older.
-        if !partition.borrow().is_leader() || !shard.shared.membership.may_lead(shard.now()) {
-            host.stand_still(shard.now());
+        if !partition.borrow().is_leader()
+            || !self.replicas.membership.may_lead(self.replicas.now())
+        {
+            host.stand_still(self.replicas.now());
             return Err(Unavailable::NotCoordinator);
         }
         Ok(host)
     }
 
     /// This broker leads the partition from now on, and so keeps its groups; or another one does.
-    pub(crate) fn follow_leadership(&self, shard: &Rc<Shard>, id: PartitionId, is_leader: bool) {
+    pub(crate) fn follow_leadership(&self, id: PartitionId, is_leader: bool) {
         if is_leader {
             let mut hosts = self.hosts.borrow_mut();
-            hosts.entry(id).or_insert_with(|| Host::start(shard, id));
+            hosts
+                .entry(id)
+                .or_insert_with(|| Host::start(&self.replicas, &self.tiers, &self.memory, id));
         } else if let Some(host) = self.hosts.borrow_mut().remove(&id) {
             host.close();
         }
@@ -91,15 +114,17 @@ impl Coordinator {
     }
 
     /// Whether this shard leads a partition of `__consumer_offsets` that it cannot read.
-    pub(crate) fn has_unreadable(&self, shard: &Shard) -> bool {
-        let state = shard.shared.state();
+    pub(crate) fn has_unreadable(&self) -> bool {
+        let state = self.replicas.node.state();
         let Some(topic) = state.image.topic(CONSUMER_OFFSETS) else { return false };
         let is_led_here = |id: &PartitionId| {
             id.topic == topic.id
-                && topic.partition(id.index).is_some_and(|it| it.leader == Some(shard.shared.node))
+                && topic
+                    .partition(id.index)
+                    .is_some_and(|it| it.leader == Some(self.replicas.node.id))
         };
         self.hosts.borrow().values().any(|host| host.is_unreadable())
-            || shard.unreadable().iter().any(is_led_here)
+            || self.replicas.unreadable().iter().any(is_led_here)
     }
 
     /// Offsets of deleted topics go.
@@ -155,28 +180,6 @@ fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// Turns to the coordinator of `group`, wherever it is.
-async fn turn_to<R: Send + 'static>(
-    here: &Rc<Shard>,
-    group: &str,
-    act: impl FnOnce(&Rc<Host>) -> Result<R, Unavailable> + Send + 'static,
-) -> Result<R, Unavailable> {
-    let id = partition_of(&here.shared.state(), group).ok_or(Unavailable::NotCoordinator)?;
-    let done =
-        here.shared.on_owner(here, id, move |shard| act(&shard.coordinator.host(shard, id)?)).await;
-    done.unwrap_or(Err(Unavailable::NotCoordinator))
-}
-
-/// Asks the coordinator of `group` for what may change it; the answer comes once that is committed.
-pub(crate) async fn ask(
-    here: &Rc<Shard>,
-    group: &str,
-    request: Request,
-) -> Result<Reply, Unavailable> {
-    let asked = turn_to(here, group, move |host| host.ask(request)).await?;
-    asked.await.unwrap_or(Err(Unavailable::NotCoordinator))
-}
-
 /// The answer, unless it takes longer than `limit`.
 pub(crate) async fn within<T>(
     clock: &dyn Clock,
@@ -188,26 +191,6 @@ pub(crate) async fn within<T>(
         answer = answer => answer,
         () = clock.sleep(limit) => Err(Unavailable::Slow),
     }
-}
-
-/// Looks at the groups of the coordinator of `group` as they are, also while nothing can be written.
-pub(crate) async fn look<R: Send + 'static>(
-    here: &Rc<Shard>,
-    group: &str,
-    look: impl FnOnce(&mut Groups) -> R + Send + 'static,
-) -> Result<R, Unavailable> {
-    turn_to(here, group, move |host| host.look(look)).await
-}
-
-/// Waits until none of these offsets of `group` is on its way to the replicas (KIP-447).
-pub(crate) async fn settle(
-    here: &Rc<Shard>,
-    group: &Arc<str>,
-    wanted: &OffsetsWanted,
-) -> Result<(), Unavailable> {
-    let (id, wanted) = (Arc::clone(group), wanted.clone());
-    let settled = turn_to(here, group, move |host| host.settle(&id, &wanted)).await?;
-    settled.await.unwrap_or(Err(Unavailable::NotCoordinator))
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
-//! The cluster's state as this broker sees it, and the one way to change it.
+//! This node's copy of the cluster metadata.
 
-mod control;
+mod applied_offset;
+mod commit_error;
 mod publisher;
 mod recent;
 mod state;
 
-pub(crate) use control::{CommitError, Control, ControlRef};
+pub(crate) use applied_offset::AppliedMetadataOffset;
+pub(crate) use commit_error::CommitError;
 pub(crate) use publisher::Publisher;
 pub(crate) use recent::Recent;
-#[cfg(test)]
-pub(crate) use state::encode_records;
-pub(crate) use state::{RecordsError, State, decode_records};
+
+pub(crate) use state::{RecordsError, State, decode_records, encode_records};

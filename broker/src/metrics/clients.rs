@@ -15,15 +15,15 @@ const UNKNOWN: &str = "unknown";
 
 /// A name and a version.
 type Software = (Arc<str>, Arc<str>);
-type Connections = BTreeMap<Software, usize>;
+type ConnectionQuotas = BTreeMap<Software, usize>;
 
 /// Connections whose clients have said what they run.
 #[derive(Default)]
-pub(crate) struct Clients(Arc<Mutex<Connections>>);
+pub(crate) struct Clients(Arc<Mutex<ConnectionQuotas>>);
 
 /// One of them, until this is dropped.
 pub(crate) struct Client {
-    all: Arc<Mutex<Connections>>,
+    all: Arc<Mutex<ConnectionQuotas>>,
     counted_as: Software,
 }
 
@@ -41,12 +41,12 @@ impl Clients {
     }
 
     /// The connections of those who have.
-    pub(super) fn entered(&self) -> Connections {
+    pub(crate) fn entered(&self) -> ConnectionQuotas {
         locked(&self.0).clone()
     }
 
     /// All connections that are `open`, by what their clients run.
-    pub(super) fn of(&self, open: usize) -> Connections {
+    pub(crate) fn of(&self, open: usize) -> ConnectionQuotas {
         let mut all = self.entered();
         let silent = open.saturating_sub(all.values().sum());
         if silent > 0 {
@@ -72,7 +72,7 @@ fn software(name: &str, version: &str) -> Software {
     (name.into(), version.into())
 }
 
-fn locked(connections: &Mutex<Connections>) -> MutexGuard<'_, Connections> {
+fn locked(connections: &Mutex<ConnectionQuotas>) -> MutexGuard<'_, ConnectionQuotas> {
     // Whoever panicked in between left counts that are whole.
     connections.lock().unwrap_or_else(PoisonError::into_inner)
 }

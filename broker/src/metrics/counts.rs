@@ -116,16 +116,16 @@ pub(crate) struct Counts {
 
 /// What clients write to a topic, and read.
 #[derive(Debug, Default)]
-pub(super) struct Traffic {
-    pub(super) received_bytes: Counter,
-    pub(super) received_records: Counter,
-    pub(super) sent_bytes: Counter,
-    pub(super) sent_records: Counter,
+pub(crate) struct Traffic {
+    pub(crate) received_bytes: Counter,
+    pub(crate) received_records: Counter,
+    pub(crate) sent_bytes: Counter,
+    pub(crate) sent_records: Counter,
 }
 
 impl Traffic {
     /// Begins anew, for another topic.
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let Self { received_bytes, received_records, sent_bytes, sent_records } = self;
         for counter in [received_bytes, received_records, sent_bytes, sent_records] {
             counter.clear();
@@ -135,7 +135,7 @@ impl Traffic {
 
 impl Counts {
     /// With counters for so many topics.
-    pub(super) fn new(topics: usize) -> Self {
+    pub(crate) fn new(topics: usize) -> Self {
         Self {
             requests: Requests::new(),
             fetching: Present::default(),
@@ -159,7 +159,7 @@ impl Counts {
         self.topics[counted_as].sent_records.add(records);
     }
 
-    pub(super) fn topic(&self, counted_as: usize) -> &Traffic {
+    pub(crate) fn topic(&self, counted_as: usize) -> &Traffic {
         &self.topics[counted_as]
     }
 }
@@ -198,15 +198,15 @@ impl Requests {
         self.of(key).took.observe(time);
     }
 
-    pub(super) fn count(&self, key: ApiKey) -> u64 {
+    pub(crate) fn count(&self, key: ApiKey) -> u64 {
         self.of(key).asked.get()
     }
 
-    pub(super) fn failures(&self, key: ApiKey, failure: Failure) -> u64 {
+    pub(crate) fn failures(&self, key: ApiKey, failure: Failure) -> u64 {
         self.of(key).failures[failure as usize].get()
     }
 
-    pub(super) fn times(&self, key: ApiKey) -> Observed {
+    pub(crate) fn times(&self, key: ApiKey) -> Observed {
         self.of(key).took.read()
     }
 }

@@ -8,7 +8,7 @@ use exposition::Histogram;
 /// Flushes that have ended, and those that run.
 #[derive(Default)]
 pub(crate) struct Flushes {
-    pub(super) took: Histogram,
+    pub(crate) took: Histogram,
     /// When each that runs began, in no order. They are few: the pool's threads bound them, and what waits for one.
     running: Mutex<Vec<Duration>>,
 }
@@ -29,7 +29,7 @@ impl Flushes {
     }
 
     /// For how long the oldest that runs has been running; zero while none does.
-    pub(super) fn oldest(&self, tick: Duration) -> Duration {
+    pub(crate) fn oldest(&self, tick: Duration) -> Duration {
         self.running().iter().min().map_or(Duration::ZERO, |began| tick.saturating_sub(*began))
     }
 

@@ -1,51 +1,33 @@
-//! What a broker tells of itself at `/metrics`.
-//!
-//! ```text
-//! requests, writes, reads ─► Counts, one per shard ──┐
-//! partitions of a shard, at a scrape ─► Survey ──────┼─► Seen ─► rows ─► exposition: the text, the reference
-//! leaders, asked in the background ─► Groups ────────┘
-//! ```
-//!
-//! A metric is a row in `rows`, which says where its value is read. None has a partition for a label; where topics or
-//! groups are labels, there is a bound, and what lies beyond is told together.
+//! Counters that requests, reads and writes update. `exporter` reads them at each scrape.
 
 mod clients;
 mod counts;
 mod flushes;
-mod groups;
-mod rhythm;
-mod rows;
-mod scrape;
-mod survey;
 mod topics;
 
 use config::BrokerConfig;
-use exposition::{Chapter, Program};
 use world::Clock;
-
-pub(crate) use self::clients::Client;
-pub(crate) use self::counts::{Counter, Counts, Failure, ReadFrom};
-pub(crate) use self::groups::follow_groups;
-pub(crate) use self::scrape::tell;
 
 use self::clients::Clients;
 use self::flushes::Flushes;
-use self::groups::Groups;
 use self::topics::Topics;
+
+pub(crate) use self::clients::Client;
+pub(crate) use self::counts::{Counter, Counts, Failure, ReadFrom};
+pub(crate) use self::topics::OTHERS;
 
 /// What is counted, for all shards.
 pub(crate) struct Metrics {
-    shards: Vec<Counts>,
+    pub(crate) shards: Vec<Counts>,
     pub(crate) topics: Topics,
     /// By name and version of their software.
     pub(crate) clients: Clients,
     /// By their ids and what they have asked.
     pub(crate) old_clients: Clients,
-    groups: Groups,
     pub(crate) flushes: Flushes,
     pub(crate) compaction: Compaction,
     /// When the process began, by the wall clock.
-    started_ms: i64,
+    pub(crate) started_ms: i64,
 }
 
 /// What became of logs that were compacted on this disk.
@@ -68,7 +50,6 @@ impl Metrics {
             topics: Topics::new(topics_max),
             clients: Clients::default(),
             old_clients: Clients::default(),
-            groups: Groups::default(),
             flushes: Flushes::default(),
             compaction: Compaction::default(),
             started_ms: clock.wall_ms() - age_ms,
@@ -86,16 +67,7 @@ impl Metrics {
     }
 
     /// What all shards have counted, of one thing.
-    fn sum(&self, of: impl Fn(&Counts) -> u64) -> u64 {
+    pub(crate) fn sum(&self, of: impl Fn(&Counts) -> u64) -> u64 {
         self.shards.iter().map(of).sum()
-    }
-}
-
-/// All that a broker tells at `/metrics`, for the reference.
-pub fn metrics() -> Program {
-    Program {
-        name: "Broker",
-        about: rows::ABOUT,
-        chapters: rows::SECTIONS.iter().map(Chapter::from).collect(),
     }
 }

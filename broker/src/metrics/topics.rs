@@ -21,7 +21,7 @@ struct Places {
 
 impl Topics {
     /// Room for so many.
-    pub(super) fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize) -> Self {
         Self(Mutex::new(Places { by_topic: BTreeMap::new(), free: (1..=max).rev().collect() }))
     }
 
@@ -37,7 +37,7 @@ impl Topics {
     }
 
     /// A topic was deleted: its place is for others, unless one of its name `exists` again.
-    pub(super) fn deleted(&self, topic: &str, shards: &[Counts], exists: impl FnOnce() -> bool) {
+    pub(crate) fn deleted(&self, topic: &str, shards: &[Counts], exists: impl FnOnce() -> bool) {
         let mut places = self.places();
         // Asked while nobody gets a place: that one may have this place already.
         if exists() {
@@ -50,7 +50,7 @@ impl Topics {
     }
 
     /// Those that have a place of their own, and all others.
-    pub(super) fn all(&self) -> Vec<(Arc<str>, usize)> {
+    pub(crate) fn all(&self) -> Vec<(Arc<str>, usize)> {
         let places = self.places();
         let own = places.by_topic.iter().filter(|(_, place)| **place != 0);
         let own = own.map(|(topic, place)| (Arc::clone(topic), *place));

@@ -25,7 +25,7 @@ use world::{Clock, Stream, watch};
 
 use super::frames::{Frame, FrameBytesMax, FrameError, Frames};
 use super::output::Output;
-use crate::shared::{Governor, Grant};
+use crate::memory::{Governor, Grant};
 
 /// Who sends so many bytes of records a second is never too slow.
 const SLOWEST: u32 = 16 << 10;

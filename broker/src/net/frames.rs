@@ -4,7 +4,6 @@
 //! connection holds no buffer at all. A frame that arrived whole is copied out of it once; the rest of
 //! a large frame is read straight into a buffer of exactly its size.
 
-use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -12,9 +11,10 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncReadExt, ReadBuf};
-use world::{Stream, clock::LocalFuture};
+use world::Stream;
+use world::clock::LocalFuture;
 
-use crate::shared::{Governor, Grant};
+use crate::memory::{Governor, Grant};
 
 /// A request, without its length prefix.
 pub(crate) struct Frame {

@@ -1,10 +1,12 @@
 //! Sockets: accepting, framing, ordered pipelining. Knows nothing of what a request means.
 
 mod connection;
+mod connection_quotas;
 mod frames;
 mod listener;
 mod output;
 
 pub(crate) use connection::{Accepted, End, Limits, Reply, serve, until_true};
+pub(crate) use connection_quotas::{ConnectionQuotas, Refusal};
 pub(crate) use frames::{FrameError, SCRATCH_BYTES};
 pub(crate) use listener::accept;

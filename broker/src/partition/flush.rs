@@ -9,7 +9,7 @@ use storage::{FlushError, FlushJob, FlushTicket};
 use world::tasks::{Pool, Turns, blocking, spawn_local};
 
 use super::PartitionRef;
-use crate::shared::Shared;
+use crate::log_manager::LogManager;
 
 /// So many logs are flushed in one go; fewer each by itself, with no more of the volume than is theirs.
 pub(crate) const FLUSHED_TOGETHER_MIN: usize = 64;
@@ -22,21 +22,21 @@ const FULL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts a flush unless one runs already, and goes on while the log has grown meanwhile and is not to
 /// wait. A failed flush takes the whole log dir out of service: what is on disk is unknown.
-pub(crate) fn flush(shared: &Arc<Shared>, partition: &PartitionRef) {
+pub(crate) fn flush(logs: &Arc<LogManager>, partition: &PartitionRef) {
     if let Some(job) = begin(partition) {
-        carry_on(shared, partition, job);
+        carry_on(logs, partition, job);
     }
 }
 
 /// Goes on with a flush that was begun before the log was a partition's, and found no room.
-pub(crate) fn resume_flush(shared: &Arc<Shared>, partition: &PartitionRef, job: FlushJob) {
+pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job: FlushJob) {
     partition.borrow_mut().flushing = true;
-    carry_on(shared, partition, job);
+    carry_on(logs, partition, job);
 }
 
 /// Carries out a flush that was begun. Where there is no room for it, it waits for some.
-fn carry_on(shared: &Arc<Shared>, partition: &PartitionRef, mut job: FlushJob) {
-    let shared = Arc::clone(shared);
+fn carry_on(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJob) {
+    let logs = Arc::clone(logs);
     let partition = Rc::clone(partition);
     spawn_local(async move {
         let mut is_told = false;
@@ -45,7 +45,7 @@ fn carry_on(shared: &Arc<Shared>, partition: &PartitionRef, mut job: FlushJob) {
                 let flushed = job.run();
                 (job, flushed)
             };
-            let (same_job, flushed) = run(&shared, work).await;
+            let (same_job, flushed) = run(&logs, work).await;
             job = same_job;
             match flushed {
                 Ok(ticket) => {
@@ -57,7 +57,7 @@ fn carry_on(shared: &Arc<Shared>, partition: &PartitionRef, mut job: FlushJob) {
                         None => return,
                     }
                 }
-                Err(error) if error.is_full() && !shared.is_stopping() => {
+                Err(error) if error.is_full() && !logs.node.lifecycle.is_stopping() => {
                     if partition.borrow().gone {
                         return not_wanted(&partition);
                     }
@@ -69,34 +69,34 @@ fn carry_on(shared: &Arc<Shared>, partition: &PartitionRef, mut job: FlushJob) {
                             "flush is waiting for free disk space or file descriptors"
                         );
                     }
-                    shared.world.clock.sleep(FULL_PAUSE).await;
+                    logs.node.world.clock.sleep(FULL_PAUSE).await;
                 }
-                Err(error) => return failed(&shared, &partition, &error),
+                Err(error) => return failed(&logs, &partition, &error),
             }
         }
     });
 }
 
 /// Runs a flush, and takes note of how long that is.
-async fn run<T: Send + 'static>(shared: &Shared, work: impl FnOnce() -> T + Send + 'static) -> T {
-    let clock = &shared.world.clock;
+async fn run<T: Send + 'static>(logs: &LogManager, work: impl FnOnce() -> T + Send + 'static) -> T {
+    let clock = &logs.node.world.clock;
     let began = clock.tick();
-    shared.metrics.flushes.began(began);
-    let done = blocking(&*shared.world.tasks, Pool::Flush, work).await;
-    shared.metrics.flushes.ended(began, clock.tick());
+    logs.metrics.flushes.began(began);
+    let done = blocking(&*logs.node.world.tasks, Pool::Flush, work).await;
+    logs.metrics.flushes.ended(began, clock.tick());
     done
 }
 
 /// Flushes partitions: a few each by itself, which this does not wait for; many in one go.
-pub(crate) async fn flush_all(shared: &Arc<Shared>, partitions: Vec<PartitionRef>) {
+pub(crate) async fn flush_all(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
     if partitions.len() < FLUSHED_TOGETHER_MIN {
-        partitions.iter().for_each(|partition| flush(shared, partition));
+        partitions.iter().for_each(|partition| flush(logs, partition));
     } else {
-        flush_together(shared, partitions).await;
+        flush_together(logs, partitions).await;
     }
 }
 
-async fn flush_together(shared: &Arc<Shared>, partitions: Vec<PartitionRef>) {
+async fn flush_together(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
     let mut turns = Turns::after_each(FLUSHES_AT_ONCE);
     let (mut begun, mut jobs) = (Vec::new(), Vec::new());
     for partition in partitions {
@@ -107,28 +107,28 @@ async fn flush_together(shared: &Arc<Shared>, partitions: Vec<PartitionRef>) {
         }
         turns.step().await;
     }
-    let root = shared.log_dir.path().to_owned();
+    let root = logs.log_dir.path().to_owned();
     let work = move || {
         let flushed = FlushJob::run_all(&mut jobs, &root);
         (jobs, flushed)
     };
-    match run(shared, work).await {
+    match run(logs, work).await {
         (_, Ok(tickets)) => {
             for (partition, ticket) in begun.iter().zip(tickets) {
                 if ended(partition, ticket) {
-                    flush(shared, partition);
+                    flush(logs, partition);
                 }
                 turns.step().await;
             }
         }
         (jobs, Err(error)) if error.is_full() => {
             for (partition, job) in begun.iter().zip(jobs) {
-                carry_on(shared, partition, job);
+                carry_on(logs, partition, job);
             }
         }
         (_, Err(error)) => {
             // Without a turn for others: none of them may go on with a log that has failed.
-            begun.iter().for_each(|partition| failed(shared, partition, &error));
+            begun.iter().for_each(|partition| failed(logs, partition, &error));
         }
     }
 }
@@ -158,7 +158,7 @@ fn not_wanted(partition: &PartitionRef) {
     partition.jobs_done.notify_waiters();
 }
 
-fn failed(shared: &Arc<Shared>, partition: &PartitionRef, error: &FlushError) {
+fn failed(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushError) {
     let mut partition = partition.borrow_mut();
     partition.flushing = false;
     tracing::error!(
@@ -167,21 +167,21 @@ fn failed(shared: &Arc<Shared>, partition: &PartitionRef, error: &FlushError) {
     );
     partition.fail(&error.to_string());
     partition.jobs_done.notify_waiters();
-    shared.tell_disk(error, error.is_full());
+    logs.report_disk_error(error, error.is_full());
 }
 
 /// Flushes after a while.
-pub(crate) fn flush_after(shared: &Arc<Shared>, partition: &PartitionRef, delay: Duration) {
-    let (shared, partition) = (Arc::clone(shared), Rc::clone(partition));
+pub(crate) fn flush_after(logs: &Arc<LogManager>, partition: &PartitionRef, delay: Duration) {
+    let (logs, partition) = (Arc::clone(logs), Rc::clone(partition));
     spawn_local(async move {
-        shared.world.clock.sleep(delay).await;
+        logs.node.world.clock.sleep(delay).await;
         partition.borrow_mut().flush_set = false;
-        flush(&shared, &partition);
+        flush(&logs, &partition);
     });
 }
 
 /// Completes when all that was written until now is on disk, or never will be.
-pub(crate) async fn flushed(shared: &Arc<Shared>, partition: &PartitionRef) {
+pub(crate) async fn flushed(logs: &Arc<LogManager>, partition: &PartitionRef) {
     let (end, done) = {
         let mut partition = partition.borrow_mut();
         let end = partition.log.state().end();
@@ -199,7 +199,7 @@ pub(crate) async fn flushed(shared: &Arc<Shared>, partition: &PartitionRef) {
                 return;
             }
         }
-        flush(shared, partition);
+        flush(logs, partition);
         ended.await;
     }
 }

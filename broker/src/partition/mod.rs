@@ -10,8 +10,9 @@
 //! this file carries it out and wakes who waits. It knows nothing of requests. `replica` is what changes
 //! where there are several replicas, `tier` where old segments are in the bucket.
 
+mod dirty_partitions;
+mod fetcher_key;
 mod flush;
-mod news;
 mod replica;
 mod tier;
 mod wait;
@@ -27,34 +28,22 @@ use config::Durability;
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::tier::Tier;
-use engine::{BrokerId, Now, Offset, TopicId, TopicPartition};
+use engine::{BrokerId, Now, Offset, TopicPartition};
 use storage::{Admitted, AppendError, PartitionLog, Read, ReadError, ReadRequest};
 use tokio::sync::{Notify, oneshot};
+use wire::ErrorCode;
 
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use wait::Uncommitted;
+
+pub(crate) use dirty_partitions::{DirtyPartitions, Followers};
+pub(crate) use fetcher_key::{Counts, FetcherKey};
 pub(crate) use flush::{
     FLUSHED_TOGETHER_MIN, flush, flush_after, flush_all, flushed, jobs_ended, resume_flush,
 };
-pub(crate) use news::{Followers, News};
 pub(crate) use replica::{Copied, Role};
 pub(crate) use wait::{FetchWait, Readers};
-
-use wait::Uncommitted;
-
-/// Names a partition for routing: the same on every shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PartitionId {
-    pub(crate) topic: TopicId,
-    pub(crate) index: i32,
-}
-
-impl PartitionId {
-    /// The shard, of `shards`, that owns this partition. Neighbours lie on different shards.
-    pub(crate) fn shard(self, shards: usize) -> usize {
-        let low: [u8; 8] = self.topic.0[8..].try_into().expect("eight of sixteen bytes");
-        let spread = u64::from_be_bytes(low).wrapping_add(u64::from(self.index.unsigned_abs()));
-        usize::try_from(spread % shards as u64).expect("below the number of shards")
-    }
-}
 
 /// What a partition obeys, resolved from its topic's settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -545,6 +534,17 @@ pub(crate) enum Missing {
     Stopping,
 }
 
+impl KafkaCode for Missing {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unknown => ErrorCode::UnknownTopicOrPartition,
+            Self::Offline(_) => ErrorCode::KafkaStorageError,
+            // These pass: the client looks for the leader again.
+            Self::BeingRemoved | Self::NotLeader | Self::Stopping => ErrorCode::NotLeaderOrFollower,
+        }
+    }
+}
+
 /// Why a batch was not appended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
@@ -570,4 +570,17 @@ pub(crate) enum Refused {
     /// Fewer replicas are in sync than `min.insync.replicas` asks for.
     #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {wanted}")]
     NotEnoughReplicas { in_sync: usize, wanted: i32 },
+}
+
+impl KafkaCode for Refused {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Append(error) => error.code(),
+            Self::Missing(missing) => missing.code(),
+            // Retriable: the client tries again, and finds room once retention has made some.
+            Self::StorageLimit { .. } => ErrorCode::KafkaStorageError,
+            Self::Copy => ErrorCode::PolicyViolation,
+            Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+        }
+    }
 }

@@ -17,7 +17,7 @@ use wire::ErrorCode;
 use wire::fetch::response::PartitionData;
 
 use super::{Ack, Missing, Partition, Refused, Settings};
-use crate::replication::{Counts, Lane};
+use super::{Counts, FetcherKey};
 
 /// What this broker is to a partition.
 pub(crate) enum Role {
@@ -64,13 +64,13 @@ impl Partition {
     }
 
     /// Where it is to be copied from, if it is.
-    pub(crate) fn lane(&self) -> Option<Lane> {
+    pub(crate) fn fetcher_key(&self) -> Option<FetcherKey> {
         match self.role {
             Role::Follower(_) => {
                 let place = &self.settings.place;
                 let leader = place.leader.expect("a follower has a leader");
                 let is_in_sync = place.isr.contains(&self.settings.me);
-                Some(Lane::new(leader, self.settings.durability, is_in_sync))
+                Some(FetcherKey::new(leader, self.settings.durability, is_in_sync))
             }
             Role::Leader(_) | Role::Waiting => None,
         }
@@ -279,7 +279,7 @@ impl Partition {
     /// sync: until there a replica copies as fast as it can.
     pub(crate) fn is_to_be_flushed(&self) -> bool {
         let end = self.log.state().end();
-        let counts_when_flushed = match self.lane().map(|lane| lane.counts) {
+        let counts_when_flushed = match self.fetcher_key().map(|key| key.counts) {
             None | Some(Counts::Written) => false,
             Some(Counts::Flushed) => true,
             Some(Counts::FlushedToJoin) => end >= self.known_watermark,
@@ -305,7 +305,12 @@ impl Partition {
 
     /// Takes the leader's answer to what was `asked` ([`Partition::wants_copied`]). One to another question than would be
     /// asked now is passed over: the log was cut meanwhile, or somebody else led.
-    pub(crate) fn take_copied(&mut self, asked: &Wanted, data: &PartitionData, now: Now) -> Copied {
+    pub(crate) fn append_as_follower(
+        &mut self,
+        asked: &Wanted,
+        data: &PartitionData,
+        now: Now,
+    ) -> Copied {
         let is_todays = asked.fetch_offset == self.log.state().end()
             && asked.current_leader_epoch == self.settings.place.leader_epoch.0;
         if self.gone || !self.may_copy() || !is_todays {
@@ -373,7 +378,7 @@ impl Partition {
         // What is in the bucket counts for a leader as well.
         let is_due = match &cut.behind {
             Some(_) => self.lacks_tier(),
-            None => self.lane().is_some() && !(self.is_damaged() && self.has_standing()),
+            None => self.fetcher_key().is_some() && !(self.is_damaged() && self.has_standing()),
         };
         let is_same_leader = self.settings.place.leader_epoch == cut.leader_epoch;
         if !is_due || !is_same_leader || self.log.failure().is_some() {
@@ -456,7 +461,8 @@ impl Partition {
     /// Moves the start to the leader's, as far as is committed. The job removes what lies before it.
     pub(crate) fn follow_start(&mut self) -> Option<RemoveJob> {
         let is_behind = self.leader_start > self.log.state().start();
-        (is_behind && self.lane().is_some()).then(|| self.log.advance_start(self.leader_start))?
+        (is_behind && self.fetcher_key().is_some())
+            .then(|| self.log.advance_start(self.leader_start))?
     }
 
     /// Begins a pass over the log, if there is enough to gain. The keys may take so many bytes.
@@ -529,7 +535,7 @@ impl Partition {
     /// Has what is damaged and all behind it cut off, if nobody counts on it any more; says whether.
     pub(crate) fn cut_damage(&mut self) -> bool {
         let may_not = self.gone || self.cut_due.is_some() || self.unsettled || self.flushing;
-        if may_not || self.has_standing() || self.lane().is_none() {
+        if may_not || self.has_standing() || self.fetcher_key().is_none() {
             return false;
         }
         let Some(from) = self.damaged_from else { return false };

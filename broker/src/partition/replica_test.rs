@@ -23,8 +23,9 @@ use world::real::{RealDisk, RealOptions};
 use world::simulated::{Simulation, SimulationOptions};
 
 use super::Copied;
+use crate::ids::PartitionId;
 use crate::partition::flush::{begin, ended};
-use crate::partition::{Acks, AppendOutcome, Partition, PartitionId, Refused, Settings};
+use crate::partition::{Acks, AppendOutcome, Partition, Refused, Settings};
 
 fn at(ms: u64) -> Now {
     Now { wall_ms: 0, tick: Duration::from_millis(ms) }
@@ -85,7 +86,7 @@ fn copy(partition: &mut Partition, batches: Vec<u8>, now: Now) -> Offset {
     let asked = partition.wants_copied(now, i32::MAX).expect("it asks");
     let records = Some(Bytes::from(batches).into());
     let data = PartitionData { log_start_offset: 0, records, ..Default::default() };
-    if partition.take_copied(&asked, &data, now) == Copied::Records {
+    if partition.append_as_follower(&asked, &data, now) == Copied::Records {
         partition.write(now);
     }
     partition.log.state().end()
@@ -129,7 +130,7 @@ fn who_asks_for_no_records_takes_none_and_learns_where_the_log_begins() {
     let records = Some(Bytes::from(batch(2)).into());
     let (high_watermark, log_start_offset) = (3, 1);
     let data = PartitionData { high_watermark, log_start_offset, records, ..Default::default() };
-    assert_eq!(partition.take_copied(&asked, &data, at(0)), Copied::Nothing);
+    assert_eq!(partition.append_as_follower(&asked, &data, at(0)), Copied::Nothing);
     assert!(partition.follow_start().is_none(), "there is one segment");
     assert_eq!((partition.log.state().start(), partition.log.state().end()), (1, 2));
 }
@@ -145,7 +146,7 @@ fn what_one_leader_has_committed_says_nothing_of_the_next() {
     let asked = partition.wants_copied(at(0), i32::MAX).expect("it asks");
     let records = Some(Bytes::from(batch(0)).into());
     let data = PartitionData { high_watermark: 100, records, ..Default::default() };
-    assert_eq!(partition.take_copied(&asked, &data, at(0)), Copied::Records);
+    assert_eq!(partition.append_as_follower(&asked, &data, at(0)), Copied::Records);
     partition.write(at(0));
     assert!(!partition.is_to_be_flushed(), "it is far from joining");
     settings.place.leader = Some(BrokerId(3));

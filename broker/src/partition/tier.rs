@@ -97,7 +97,7 @@ impl Partition {
         }
         let (start, end) = (self.log.state().start(), self.log.state().end());
         let has_all = end >= tier.end && manifest.agrees_with(self.log.epochs(), start, tier.end);
-        if has_all && self.lane().is_none() {
+        if has_all && self.fetcher_key().is_none() {
             // From now on that is known without the bucket.
             self.commit(tier.end);
             self.lack.is_due = false;

@@ -212,7 +212,7 @@ pub(super) async fn form(core: Core) {
         if is_led(&core) {
             told = Told::default();
             if std::mem::take(&mut is_hindered) {
-                core.hindrance.clear();
+                core.not_ready.clear();
             }
         } else {
             let why = look(&core, &peers).await;
@@ -220,7 +220,7 @@ pub(super) async fn form(core: Core) {
                 told.tell(clock.tick(), &why);
                 if is_lost {
                     is_hindered = true;
-                    core.hindrance.tell(why);
+                    core.not_ready.tell(why);
                 }
             }
         }

@@ -62,8 +62,9 @@ use openraft::{AsyncRuntime, Config, Raft, SnapshotPolicy};
 use tokio::sync::Notify;
 use world::{World, watch};
 
+use crate::lifecycle::NotReadyReason;
 use crate::metadata::{CommitError, Publisher};
-use crate::shared::Hindrance;
+use crate::peer::PeerConnector;
 
 use self::history::Histories;
 use self::log_store::LogStore;
@@ -123,6 +124,7 @@ pub(crate) struct Quorum {
 #[derive(Clone)]
 struct Core {
     world: World,
+    peers: PeerConnector,
     identity: Identity,
     /// The initial voters and where they are, as this node's settings say.
     voters: Rc<BTreeMap<u64, (String, u16)>>,
@@ -132,7 +134,7 @@ struct Core {
     publisher: Publisher,
     histories: Rc<Histories>,
     /// What people are told when the quorum is lost.
-    hindrance: Hindrance,
+    not_ready: NotReadyReason,
     /// When a leader spoke to this node.
     heard: Rc<Cell<Option<Duration>>>,
     /// Who leads, as others say, while none does.
@@ -238,22 +240,24 @@ impl Quorum {
     /// as they become known; at first they are old ones.
     pub(crate) async fn open(
         world: World,
+        peers: PeerConnector,
         identity: Identity,
         folder: &Path,
         publisher: Publisher,
-        hindrance: Hindrance,
+        not_ready: NotReadyReason,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         let seed = world.dice.next_u64("quorum");
-        let opened = Self::open_seeded(world, identity, folder, publisher, hindrance);
+        let opened = Self::open_seeded(world, peers, identity, folder, publisher, not_ready);
         Box::pin(Runtime::scope(seed, opened)).await
     }
 
     async fn open_seeded(
         world: World,
+        peers: PeerConnector,
         identity: Identity,
         folder: &Path,
         publisher: Publisher,
-        hindrance: Hindrance,
+        not_ready: NotReadyReason,
     ) -> Result<(Self, QuorumRef), OpenQuorumError> {
         history::prepare(&*world.disk, folder)?;
         let histories = Rc::new(Histories::open(world.clone(), folder)?);
@@ -264,14 +268,20 @@ impl Quorum {
         let state_machine =
             StateMachine::new(world.clone(), folder, node, publisher.clone(), log.patient());
         let lowered = state_machine.lowered();
-        let way =
-            Way::new(world.clone(), identity.clone(), (*voters).clone(), Rc::clone(&histories));
+        let way = Way::new(
+            world.clone(),
+            peers.clone(),
+            identity.clone(),
+            (*voters).clone(),
+            Rc::clone(&histories),
+        );
         let config = config(&identity.cluster_id).validate();
         let config = Arc::new(config.map_err(|error| OpenQuorumError::Raft(error.to_string()))?);
         let raft = Raft::new(id, config, way.clone(), log.clone(), state_machine).await;
         let raft = raft.map_err(|error| OpenQuorumError::Raft(error.to_string()))?;
         let core = Core {
             world,
+            peers,
             identity,
             voters,
             way,
@@ -279,7 +289,7 @@ impl Quorum {
             raft,
             publisher,
             histories,
-            hindrance,
+            not_ready,
             heard: Rc::default(),
             observed: Rc::default(),
             stirred: Rc::default(),

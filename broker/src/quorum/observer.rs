@@ -14,6 +14,7 @@ use wire::{ErrorCode, FetchMetadataRequest, FetchMetadataResponse, Request, Str}
 use super::Core;
 use super::transport::{AskError, id_of, node_of};
 use crate::metadata::{RecordsError, decode_records};
+use crate::peer::Purpose;
 
 /// How often it is looked at whether a leader speaks again.
 const LOOK: Duration = Duration::from_millis(250);
@@ -171,8 +172,7 @@ impl Source {
             return Ok(connection.clone());
         }
         let (host, port) = core.address_of(target).ok_or(AskError::NoAddress(target))?;
-        let name = format!("klamm-observer-{}", core.identity.node);
-        let connection = Connection::open(&core.world, &host, port, &name).await?;
+        let connection = core.peers.connect(&host, port, Purpose::MetadataFetch).await?;
         *self.connection.borrow_mut() = Some((target, connection.clone()));
         Ok(connection)
     }

@@ -29,6 +29,7 @@ use super::codec::{Code, Malformed};
 use super::history::Histories;
 use super::proposal::{Types, Vote, Voter};
 use super::state_machine::Snapshot;
+use crate::peer::{PeerConnector, Purpose};
 
 /// How long a voter may take to store entries.
 const APPEND_TIME_MAX: Duration = Duration::from_secs(1);
@@ -114,10 +115,11 @@ pub(super) enum AskError {
 
 /// What all peers of this node share.
 #[derive(Clone)]
-pub(super) struct Way(Rc<Shared>);
+pub(super) struct Way(Rc<Transport>);
 
-struct Shared {
+struct Transport {
     world: World,
+    peers: PeerConnector,
     identity: Identity,
     /// Where voters are, as this node's settings say.
     addresses: BTreeMap<u64, (String, u16)>,
@@ -127,11 +129,12 @@ struct Shared {
 impl Way {
     pub(super) fn new(
         world: World,
+        peers: PeerConnector,
         identity: Identity,
         addresses: BTreeMap<u64, (String, u16)>,
         histories: Rc<Histories>,
     ) -> Self {
-        Self(Rc::new(Shared { world, identity, addresses, histories }))
+        Self(Rc::new(Transport { world, peers, identity, addresses, histories }))
     }
 
     /// The way to node `target`, whose disk is `directory`; zero if that is to be found out. It is where
@@ -172,7 +175,7 @@ impl Peer {
         question: &Q,
         time: Duration,
     ) -> Result<A, AskError> {
-        let Shared { world, identity, histories, .. } = &*self.way.0;
+        let Transport { world, identity, histories, .. } = &*self.way.0;
         let history = histories.own();
         let body = question.to_bytes();
         let time = time + time_to_carry(body.len());
@@ -231,11 +234,10 @@ impl Peer {
     }
 
     fn open(&self) -> Result<Opening, AskError> {
-        let Shared { world, identity, .. } = &*self.way.0;
         let (host, port) = self.address.clone().ok_or(AskError::NoAddress(self.target))?;
-        let (world, name) = (world.clone(), format!("klamm-quorum-{}", identity.node));
+        let peers = self.way.0.peers.clone();
         let open =
-            async move { Connection::open(&world, &host, port, &name).await.map_err(Rc::new) };
+            async move { peers.connect(&host, port, Purpose::Quorum).await.map_err(Rc::new) };
         let opening: LocalFuture<_> = Box::pin(open);
         Ok(opening.shared())
     }

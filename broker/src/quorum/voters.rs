@@ -18,6 +18,8 @@ use super::Core;
 use super::formation::Hello;
 use super::proposal::{LogId, StoredMembership, Types, Voter};
 use super::transport::{AskError, Kind, id_of, node_of};
+use crate::errors::KafkaCode;
+use crate::peer::Purpose;
 
 /// How long a node may take to say who it is.
 const HELLO_TIME_MAX: Duration = Duration::from_secs(1);
@@ -56,6 +58,20 @@ pub(crate) enum VoterError {
     TimedOut,
     #[error("{0}")]
     Raft(String),
+}
+
+impl KafkaCode for VoterError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotController { .. } => ErrorCode::NotController,
+            Self::Duplicate(_) | Self::OtherDisk(_) => ErrorCode::DuplicateVoter,
+            Self::NotFound(_) => ErrorCode::VoterNotFound,
+            Self::NotThatDisk(_) => ErrorCode::InvalidVoterKey,
+            Self::Last(_) => ErrorCode::InvalidRequest,
+            Self::Unreachable { .. } | Self::TimedOut => ErrorCode::RequestTimedOut,
+            Self::Raft(_) => ErrorCode::UnknownServerError,
+        }
+    }
 }
 
 /// A change of who votes.
@@ -310,9 +326,7 @@ pub(super) async fn enlist(core: Core) {
 
 async fn ask_to_vote(core: &Core, leader: u64, host: &str, port: u16) -> Result<(), AskError> {
     let (to_host, to_port) = core.address_of(leader).ok_or(AskError::NoAddress(leader))?;
-    let name = format!("klamm-quorum-{}", core.identity.node);
-    let connection =
-        client::connection::Connection::open(&core.world, &to_host, to_port, &name).await?;
+    let connection = core.peers.connect(&to_host, to_port, Purpose::Quorum).await?;
     let request = AddRaftVoterRequest {
         cluster_id: Some(Str::from(&*core.identity.cluster_id)),
         timeout_ms: i32::try_from(CATCH_UP_MAX.as_millis()).unwrap_or(i32::MAX),

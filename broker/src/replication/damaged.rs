@@ -15,7 +15,6 @@
 //! counted, and a person can choose another replica. Until one leads it stays as it is, too (`shard/follow.rs`).
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::metadata::AlterPartition;
@@ -23,11 +22,12 @@ use engine::{BrokerId, LeaderEpoch};
 use wire::alter_partition::request::{PartitionData, TopicData};
 use wire::{AlterPartitionRequest, AlterPartitionResponse, ErrorCode};
 
-use crate::controller::Link;
+use crate::controller_client::{BrokerLifecycle, ControllerChannel};
+use crate::ids::PartitionId;
 use crate::metadata::State;
-use crate::partition::{PartitionId, PartitionRef};
-use crate::shard::Shard;
-use crate::shared::Shared;
+use crate::partition::PartitionRef;
+use crate::replica_manager::{ReplicaManager, truncate_logs};
+use crate::router::Router;
 
 /// Pause before the controller is asked again, and between two looks at what has come of it.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -56,7 +56,11 @@ impl Damaged {
 
 /// Has the controller take away this broker's standing in partitions. `false` if it has to be asked again; what came of it
 /// is told by the metadata.
-async fn give_up(shared: &Arc<Shared>, link: &Link, damaged: &[Damaged]) -> bool {
+async fn give_up(
+    membership: &BrokerLifecycle,
+    channel: &ControllerChannel,
+    damaged: &[Damaged],
+) -> bool {
     let topics = damaged.iter().map(|Damaged { id, leader_epoch, is_unreadable }| {
         let partition = PartitionData {
             partition_index: id.index,
@@ -67,12 +71,12 @@ async fn give_up(shared: &Arc<Shared>, link: &Link, damaged: &[Damaged]) -> bool
         TopicData { topic_id: id.topic, partitions: vec![partition], ..Default::default() }
     });
     let request = AlterPartitionRequest {
-        broker_id: shared.node.0,
-        broker_epoch: shared.membership.epoch(),
+        broker_id: membership.node.id.0,
+        broker_epoch: membership.epoch(),
         topics: topics.collect(),
         ..Default::default()
     };
-    match link.ask(request, TIMEOUT).await {
+    match channel.ask(request, TIMEOUT).await {
         Ok(answer) => answer.error_code == 0 && !is_outdated(&answer),
         Err(error) => {
             tracing::debug!(%error, "cannot report corrupt replicas to the controller; will retry");
@@ -90,41 +94,48 @@ fn is_outdated(answer: &AlterPartitionResponse) -> bool {
 
 /// At the start, before this broker may lead: logs that could not be opened, or lost an end that they should
 /// have, have no standing.
-pub(crate) async fn give_up_at_start(shared: &Arc<Shared>, link: &Link) {
+pub(crate) async fn give_up_at_start(
+    membership: &BrokerLifecycle,
+    router: &Router<ReplicaManager>,
+    channel: &ControllerChannel,
+) {
     let mut found = Vec::new();
-    for index in 0..shared.shards() {
+    for index in 0..router.len() {
         found.extend(
-            shared.shard(index).call(|shard| shard.damaged_at_start()).await.unwrap_or_default(),
+            router
+                .shard(index)
+                .call(|replicas| replicas.damaged_at_start())
+                .await
+                .unwrap_or_default(),
         );
     }
     loop {
-        let state = shared.state();
-        let damaged = found.iter().filter_map(|one| Damaged::of(&state, shared.node, *one));
+        let state = membership.node.state();
+        let damaged = found.iter().filter_map(|one| Damaged::of(&state, membership.node.id, *one));
         let damaged: Vec<Damaged> = damaged.collect();
-        if damaged.is_empty() || give_up(shared, link, &damaged).await {
+        if damaged.is_empty() || give_up(membership, channel, &damaged).await {
             return;
         }
-        shared.world.clock.sleep(PAUSE).await;
+        membership.node.world.clock.sleep(PAUSE).await;
     }
 }
 
 /// Replaces what reads have found damaged, for ever; and gives up what cannot be opened and got a standing all the same, for
 /// somebody has chosen it.
-pub(crate) async fn replace_damaged(shard: Rc<Shard>) {
-    let shared = Arc::clone(&shard.shared);
-    let link = Link::new(&shared);
+pub(crate) async fn replace_damaged(replicas: Rc<ReplicaManager>, channel: ControllerChannel) {
     loop {
-        shard.damage_found.notified().await;
+        replicas.damage_found.notified().await;
         loop {
-            let damaged: Vec<PartitionRef> = shard
+            let damaged: Vec<PartitionRef> = replicas
                 .open_partitions()
                 .into_iter()
                 .filter(|partition| partition.borrow().is_damaged())
                 .collect();
-            let state = shared.state();
-            let unreadable = shard.unreadable().into_iter();
-            let mut may: Vec<Damaged> =
-                unreadable.filter_map(|id| Damaged::of(&state, shared.node, (id, true))).collect();
+            let state = replicas.node.state();
+            let unreadable = replicas.unreadable().into_iter();
+            let mut may: Vec<Damaged> = unreadable
+                .filter_map(|id| Damaged::of(&state, replicas.node.id, (id, true)))
+                .collect();
             if damaged.is_empty() && may.is_empty() {
                 break;
             }
@@ -135,11 +146,11 @@ pub(crate) async fn replace_damaged(shard: Rc<Shard>) {
             };
             may.extend(damaged.iter().filter(|it| it.borrow().may_give_up()).map(known));
             if !may.is_empty() {
-                give_up(&shared, &link, &may).await;
+                give_up(&replicas.membership, &channel, &may).await;
             }
             let due = damaged.into_iter().filter(|partition| partition.borrow_mut().cut_damage());
-            super::carry_out_cuts(&shard, due.collect());
-            shared.world.clock.sleep(PAUSE).await;
+            truncate_logs(&replicas, due.collect());
+            replicas.node.world.clock.sleep(PAUSE).await;
         }
     }
 }

@@ -1,11 +1,10 @@
-//! The loop of one lane: ask the leader, append what it sends, ask again.
+//! The loop of one fetcher: ask the leader, append what it sends, ask again.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use client::connection::Connection;
 use engine::Now;
 use engine::metadata::is_internal;
 use engine::session::Wanted;
@@ -14,11 +13,11 @@ use wire::{FetchRequest, FetchResponse};
 use world::tasks::{Turns, spawn_local};
 
 use super::session::{Session, id};
-use super::{Counts, Lane};
-use crate::partition::{Copied, PartitionId, PartitionRef, flush_all, flushed};
-use crate::shard::{Shard, WRITES_AT_ONCE};
-use crate::shared::Shared;
-use crate::tier::begin_behind;
+use crate::ids::PartitionId;
+use crate::partition::{Copied, Counts, FetcherKey, PartitionRef, flush_all, flushed};
+use crate::peer::Purpose;
+use crate::replica_manager::{ReplicaManager, WRITES_AT_ONCE, checkpoints_written, truncate_logs};
+use crate::tier::{RemoteLogManager, begin_behind};
 
 /// A leader that takes so much longer than it was told to wait is gone, or cut off.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,10 +31,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const KEPT_PER_PARTITION: Duration = Duration::from_micros(30);
 const KEPT_MAX: Duration = Duration::from_millis(100);
 
-/// Copies the partitions of one lane.
+/// Copies the partitions of one fetcher.
 pub(super) struct Fetcher {
-    lane: Lane,
-    shard: Weak<Shard>,
+    key: FetcherKey,
+    replicas: Weak<ReplicaManager>,
+    remote_log: Rc<RemoteLogManager>,
     followed: RefCell<BTreeMap<PartitionId, PartitionRef>>,
     /// Those of which other things may be wanted than the leader was told: thousands are idle, and cost
     /// nothing.
@@ -82,10 +82,15 @@ fn bytes_in(answer: &FetchResponse) -> usize {
 }
 
 impl Fetcher {
-    pub(super) fn start(shard: &Rc<Shard>, lane: Lane) -> Rc<Self> {
+    pub(super) fn start(
+        replicas: &Rc<ReplicaManager>,
+        remote_log: &Rc<RemoteLogManager>,
+        key: FetcherKey,
+    ) -> Rc<Self> {
         let fetcher = Rc::new(Self {
-            lane,
-            shard: Rc::downgrade(shard),
+            key,
+            replicas: Rc::downgrade(replicas),
+            remote_log: Rc::clone(remote_log),
             followed: RefCell::default(),
             touched: RefCell::default(),
             paused: RefCell::default(),
@@ -138,51 +143,52 @@ impl Fetcher {
                 self.changed.notified().await;
                 continue;
             }
-            let Some(shard) = self.shard.upgrade() else { return };
-            match self.copy(&shard, &mut pause).await {
+            let Some(replicas) = self.replicas.upgrade() else { return };
+            match self.copy(&replicas, &mut pause).await {
                 Left::Changed => {}
                 Left::Failed(error) => {
                     tracing::debug!(
-                        leader = self.lane.leader.0,
+                        leader = self.key.leader.0,
                         %error,
                         "cannot fetch from the leader; retrying"
                     );
-                    shard.shared.world.clock.sleep(pause).await;
+                    replicas.node.world.clock.sleep(pause).await;
                     pause = (pause * 2).min(PAUSE_MAX);
                 }
-                Left::Nowhere => shard.shared.world.clock.sleep(PAUSE_MAX).await,
+                Left::Nowhere => replicas.node.world.clock.sleep(PAUSE_MAX).await,
             }
         }
     }
 
     /// Copies over one connection until it has to be left.
-    async fn copy(&self, shard: &Rc<Shard>, pause: &mut Duration) -> Left {
-        let shared = &shard.shared;
-        let Some((host, port)) = shared.address_of(self.lane.leader) else { return Left::Nowhere };
-        let name = format!("replica-{}", shared.node);
-        let connection = match Connection::open(&shared.world, &host, port, &name).await {
+    async fn copy(&self, replicas: &Rc<ReplicaManager>, pause: &mut Duration) -> Left {
+        let Some((host, port)) = replicas.node.address_of(self.key.leader) else {
+            return Left::Nowhere;
+        };
+        let connection = match replicas.node.peers.connect(&host, port, Purpose::Replication).await
+        {
             Ok(connection) => connection,
             Err(error) => return Left::Failed(error),
         };
         let mut session = Session::default();
-        let opened = shared.now();
+        let opened = replicas.node.now();
         loop {
             if self.stopped.get() || self.followed.borrow().is_empty() {
                 return Left::Changed;
             }
-            self.flush_what_counts(shard, session.is_new()).await;
+            self.flush_what_counts(replicas, session.is_new()).await;
             // What was added or taken until now is told by this Fetch.
             let generation = self.generation.get();
-            let Some(request) = self.request(shard, &mut session) else {
+            let Some(request) = self.request(replicas, &mut session) else {
                 // Each partition was refused or is throttled for a while, waits to be cut, or there is no room for it.
-                self.until_wanted(shared).await;
+                self.until_wanted(replicas).await;
                 continue;
             };
-            let asked_at = shared.now().tick;
+            let asked_at = replicas.node.now().tick;
             let answer = tokio::select! {
                 biased;
                 answer = connection.ask(&request, TIMEOUT + wait(&request)) => answer,
-                () = self.other_generation(shared, generation, opened) => return Left::Changed,
+                () = self.other_generation(replicas, generation, opened) => return Left::Changed,
             };
             let answer = match answer {
                 Ok(answer) => answer,
@@ -193,13 +199,13 @@ impl Fetcher {
                     return Left::Failed(error);
                 }
             };
-            let came = (bytes_in(&answer), shared.now().tick.saturating_sub(asked_at));
+            let came = (bytes_in(&answer), replicas.node.now().tick.saturating_sub(asked_at));
             self.portion.set(next_portion(request.max_bytes, Some(came)));
             if answer.error_code == 0 {
                 *pause = PAUSE_MIN;
-                self.take(shard, &session, &answer).await;
+                self.take(replicas, &session, &answer).await;
             } else {
-                shared.world.clock.sleep(PAUSE_MIN).await;
+                replicas.node.world.clock.sleep(PAUSE_MIN).await;
             }
             session.answered(&answer);
         }
@@ -207,23 +213,23 @@ impl Fetcher {
 
     /// Completes when other partitions are to be copied; unless none is any more, not before the connection has lasted
     /// as long as it has to. `opened` says since when it is there.
-    async fn other_generation(&self, shared: &Shared, generation: u64, opened: Now) {
+    async fn other_generation(&self, replicas: &ReplicaManager, generation: u64, opened: Now) {
         while self.generation.get() == generation {
             self.changed.notified().await;
         }
         if !self.stopped.get() {
             let partitions = u32::try_from(self.followed.borrow().len()).unwrap_or(u32::MAX);
             let kept = KEPT_PER_PARTITION.saturating_mul(partitions).min(KEPT_MAX);
-            shared.world.clock.sleep_until(opened.after(kept)).await;
+            replicas.node.world.clock.sleep_until(opened.after(kept)).await;
         }
     }
 
     /// Completes when something may be wanted again.
-    async fn until_wanted(&self, shared: &Shared) {
+    async fn until_wanted(&self, replicas: &ReplicaManager) {
         let resumes = self.resumes_at();
         let resumed = async {
             match resumes {
-                Some(at) => shared.world.clock.sleep_until(at).await,
+                Some(at) => replicas.node.world.clock.sleep_until(at).await,
                 None => std::future::pending().await,
             }
         };
@@ -240,29 +246,28 @@ impl Fetcher {
     }
 
     /// `None` while nothing can be asked for.
-    fn request(&self, shard: &Shard, session: &mut Session) -> Option<FetchRequest> {
-        let shared = &shard.shared;
-        let state = shared.state();
+    fn request(&self, replicas: &ReplicaManager, session: &mut Session) -> Option<FetchRequest> {
+        let state = replicas.node.state();
         let broker = &state.settings.broker;
-        let wishes = self.wishes(shard, session.is_new());
+        let wishes = self.wishes(replicas, session.is_new());
         if !session.would_want(&wishes) {
             return None;
         }
-        // Not before the leader is told: what has left this lane it would go on to send, and to count at its old offset.
+        // Not before the leader is told: what has left this fetcher it would go on to send, and to count at its old offset.
         self.touched.borrow_mut().clear();
         // Those that are paused are asked for again in time.
         let max_wait_ms = match self.resumes_at() {
             None => broker.replica_fetch_wait_max_ms,
             Some(at) => {
-                let left = at.saturating_sub(shared.now().tick).as_millis() + 1;
+                let left = at.saturating_sub(replicas.node.now().tick).as_millis() + 1;
                 broker.replica_fetch_wait_max_ms.min(i32::try_from(left).unwrap_or(i32::MAX))
             }
         };
         let told = session.tell(wishes);
         Some(FetchRequest {
             replica_state: ReplicaState {
-                replica_id: shared.node.0,
-                replica_epoch: shared.membership.epoch(),
+                replica_id: replicas.node.id.0,
+                replica_epoch: replicas.membership.epoch(),
                 ..Default::default()
             },
             max_wait_ms,
@@ -286,8 +291,8 @@ impl Fetcher {
     }
 
     /// Completes when all is on disk that must be before it may be asked for what follows.
-    async fn flush_what_counts(&self, shard: &Shard, of_all: bool) {
-        if self.lane.counts == Counts::Written {
+    async fn flush_what_counts(&self, replicas: &ReplicaManager, of_all: bool) {
+        if self.key.counts == Counts::Written {
             return;
         }
         let due: Vec<PartitionRef> = {
@@ -296,18 +301,21 @@ impl Fetcher {
             let known = looked_at.filter_map(|id| followed.get(&id));
             known.filter(|one| one.borrow().is_to_be_flushed()).cloned().collect()
         };
-        flush_all(&shard.shared, due.clone()).await;
+        flush_all(&replicas.logs, due.clone()).await;
         for partition in due {
-            flushed(&shard.shared, &partition).await;
+            flushed(&replicas.logs, &partition).await;
         }
     }
 
     /// What is wanted of the partitions where that may have changed; of all, if the leader knows nothing.
-    fn wishes(&self, shard: &Shard, of_all: bool) -> BTreeMap<PartitionId, Option<Wanted>> {
-        let shared = &shard.shared;
-        let (now, saves_room) = (shared.now(), shard.saves_room());
+    fn wishes(
+        &self,
+        replicas: &ReplicaManager,
+        of_all: bool,
+    ) -> BTreeMap<PartitionId, Option<Wanted>> {
+        let (now, saves_room) = (replicas.node.now(), replicas.saves_room());
         // For 0 bytes nothing is copied. A leader sends one batch however little is asked for (KIP-74).
-        let max_bytes = shared.state().settings.broker.replica_fetch_max_bytes.max(1);
+        let max_bytes = replicas.node.state().settings.broker.replica_fetch_max_bytes.max(1);
         let looked_at = self.to_look_at(of_all);
         let followed = self.followed.borrow();
         let mut paused = self.paused.borrow_mut();
@@ -323,7 +331,8 @@ impl Fetcher {
                 paused.insert(id, asks_at.or(Some(now.after(PAUSE_MAX))));
                 return (id, wish);
             }
-            let slowly = partition.copies_slowly().then(|| shared.throttles.follower.ask(shared));
+            let slowly =
+                partition.copies_slowly().then(|| replicas.throttles.follower.ask(&replicas.node));
             let max_bytes = match slowly {
                 None => Ok(max_bytes),
                 Some(Ok(bytes)) => {
@@ -347,8 +356,8 @@ impl Fetcher {
     }
 
     /// Appends what came, partition by partition.
-    async fn take(&self, shard: &Rc<Shard>, session: &Session, answer: &FetchResponse) {
-        let now = shard.now();
+    async fn take(&self, replicas: &Rc<ReplicaManager>, session: &Session, answer: &FetchResponse) {
+        let now = replicas.now();
         let (mut cut, mut has_moved) = (Vec::new(), false);
         let mut turns = Turns::after_each(WRITES_AT_ONCE);
         for topic in &answer.responses {
@@ -359,16 +368,16 @@ impl Fetcher {
                 self.touch(id);
                 let bytes = data.records.as_ref().map_or(0, wire::Records::len);
                 if bytes > 0 && partition.borrow().copies_slowly() {
-                    shard.shared.throttles.follower.spend(&shard.shared, bytes);
+                    replicas.throttles.follower.spend(&replicas.node, bytes);
                 }
-                let copied = partition.borrow_mut().take_copied(asked, data, now);
+                let copied = partition.borrow_mut().append_as_follower(asked, data, now);
                 if let Some(why) = partition.borrow().log.failure() {
-                    shard.shared.disk_failure.tell(why);
+                    replicas.logs.disk_failure.tell(why);
                 }
                 match copied {
                     Copied::Nothing => {}
                     Copied::Records => {
-                        shard.write(&partition);
+                        replicas.write(&partition);
                         turns.step().await;
                     }
                     Copied::Cut => {
@@ -376,19 +385,19 @@ impl Fetcher {
                         continue;
                     }
                     Copied::Behind => {
-                        begin_behind(shard, &partition);
+                        begin_behind(&self.remote_log, &partition);
                         continue;
                     }
                 }
-                has_moved |= shard.follow_start(&partition);
+                has_moved |= replicas.follow_start(&partition);
             }
         }
-        shard.trim_tails();
+        replicas.trim_tails();
         if has_moved {
             // The next Fetch vouches for it: what was deleted must not come back with a restart.
-            super::checkpoints_written(&shard.shared).await;
+            checkpoints_written(replicas).await;
         }
-        super::carry_out_cuts(shard, cut);
+        truncate_logs(replicas, cut);
     }
 }
 

@@ -13,9 +13,10 @@ use wire::alter_partition::request::{BrokerState, PartitionData, TopicData};
 use wire::{AlterPartitionRequest, AlterPartitionResponse, ErrorCode};
 use world::tasks::Turns;
 
-use crate::controller::Link;
-use crate::partition::{PartitionId, PartitionRef};
-use crate::shard::Shard;
+use crate::controller_client::ControllerChannel;
+use crate::ids::PartitionId;
+use crate::partition::PartitionRef;
+use crate::replica_manager::ReplicaManager;
 
 /// How often partitions are looked at.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -34,14 +35,13 @@ const LOOKED_AT_ONCE: usize = 64;
 type Proposals = Vec<(PartitionId, Proposal)>;
 
 /// For ever.
-pub(crate) async fn propose_changes(shard: Rc<Shard>) {
+pub(crate) async fn propose_changes(replicas: Rc<ReplicaManager>, channel: ControllerChannel) {
     // A connection of its own: answers come in order, and a client's request that is passed on may take long.
-    let link = Link::new(&shard.shared);
-    let clock = Arc::clone(&shard.shared.world.clock);
+    let clock = Arc::clone(&replicas.node.world.clock);
     let mut pause = INTERVAL;
     loop {
         clock.sleep(pause).await;
-        let (request, took) = gather(&shard).await;
+        let (request, took) = gather(&replicas).await;
         pause = pause_after(took);
         let Some(request) = request else { continue };
         let asked = ids(&request);
@@ -49,13 +49,13 @@ pub(crate) async fn propose_changes(shard: Rc<Shard>) {
             // The next ones have waited already.
             pause = Duration::ZERO;
         }
-        match link.ask(request, TIMEOUT).await {
-            Ok(answer) => settle(&shard, &asked, &answer),
+        match channel.ask(request, TIMEOUT).await {
+            Ok(answer) => settle(&replicas, &asked, &answer),
             Err(error) => {
                 // Whether it was done is told by the metadata log; until then both sets count.
                 tracing::debug!(%error, "ISR update failed");
                 for id in asked {
-                    with_partition(&shard, id, crate::partition::Partition::proposal_unanswered);
+                    with_partition(&replicas, id, crate::partition::Partition::proposal_unanswered);
                 }
             }
         }
@@ -67,21 +67,21 @@ fn pause_after(took: Duration) -> Duration {
 }
 
 /// What there is to propose, if anything, and how long it took to find that out.
-async fn gather(shard: &Rc<Shard>) -> (Option<AlterPartitionRequest>, Duration) {
-    let clock = &shard.shared.world.clock;
+async fn gather(replicas: &Rc<ReplicaManager>) -> (Option<AlterPartitionRequest>, Duration) {
+    let clock = &replicas.node.world.clock;
     // Should the broker register anew meanwhile, what was found before is refused.
-    let broker_epoch = shard.shared.membership.epoch();
+    let broker_epoch = replicas.membership.epoch();
     let (mut proposals, mut took) = (Proposals::new(), Duration::ZERO);
     let mut turns = Turns::after_each(1);
-    for partitions in shard.open_partitions().chunks(LOOKED_AT_ONCE) {
+    for partitions in replicas.open_partitions().chunks(LOOKED_AT_ONCE) {
         let began = clock.tick();
-        look_at(shard, partitions, &mut proposals);
+        look_at(replicas, partitions, &mut proposals);
         // What the others do in their turn does not count.
         took += clock.tick().saturating_sub(began);
         turns.step().await;
     }
     let request = (!proposals.is_empty()).then(|| AlterPartitionRequest {
-        broker_id: shard.shared.node.0,
+        broker_id: replicas.node.id.0,
         broker_epoch,
         topics: by_topic(proposals),
         ..Default::default()
@@ -90,9 +90,9 @@ async fn gather(shard: &Rc<Shard>) -> (Option<AlterPartitionRequest>, Duration) 
 }
 
 /// One that was given away since they were listed proposes nothing.
-fn look_at(shard: &Rc<Shard>, partitions: &[PartitionRef], proposals: &mut Proposals) {
-    let now = shard.now();
-    let state = shard.shared.state();
+fn look_at(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef], proposals: &mut Proposals) {
+    let now = replicas.now();
+    let state = replicas.node.state();
     let lag_max = Duration::from_millis(
         u64::try_from(state.settings.broker.replica_lag_time_max_ms).unwrap_or(0),
     );
@@ -146,10 +146,10 @@ fn ids(request: &AlterPartitionRequest) -> Vec<PartitionId> {
     request.topics.iter().flat_map(of).collect()
 }
 
-fn settle(shard: &Rc<Shard>, asked: &[PartitionId], answer: &AlterPartitionResponse) {
+fn settle(replicas: &Rc<ReplicaManager>, asked: &[PartitionId], answer: &AlterPartitionResponse) {
     if answer.error_code != 0 {
         for id in asked {
-            with_partition(shard, *id, crate::partition::Partition::proposal_unanswered);
+            with_partition(replicas, *id, crate::partition::Partition::proposal_unanswered);
         }
         return;
     }
@@ -162,7 +162,7 @@ fn settle(shard: &Rc<Shard>, asked: &[PartitionId], answer: &AlterPartitionRespo
                 code = code.map_or("unknown", ErrorCode::name),
                 "ISR update response"
             );
-            with_partition(shard, id, |partition| match is_taken(code) {
+            with_partition(replicas, id, |partition| match is_taken(code) {
                 Some(taken) => partition.proposal_answered(taken),
                 None => partition.proposal_unanswered(),
             });
@@ -187,12 +187,12 @@ fn is_taken(code: Option<ErrorCode>) -> Option<bool> {
 }
 
 fn with_partition(
-    shard: &Rc<Shard>,
+    replicas: &Rc<ReplicaManager>,
     id: PartitionId,
     act: impl FnOnce(&mut crate::partition::Partition),
 ) {
     // A partition that is gone has no in-sync replicas either.
-    if let Ok(partition) = shard.partition(id) {
+    if let Ok(partition) = replicas.partition(id) {
         act(&mut partition.borrow_mut());
     }
 }

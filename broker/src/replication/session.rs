@@ -7,7 +7,7 @@ use engine::session::Wanted;
 use wire::fetch::request::{FetchPartition, FetchTopic, ForgottenTopic};
 use wire::{FetchResponse, Uuid};
 
-use crate::partition::PartitionId;
+use crate::ids::PartitionId;
 
 /// No wish names this offset.
 const NEVER: i64 = -1;
@@ -121,7 +121,7 @@ mod tests {
     use wire::{FetchResponse, Uuid};
 
     use super::{Session, Told, id};
-    use crate::partition::PartitionId;
+    use crate::ids::PartitionId;
 
     fn wishes(partitions: &[(i32, Option<i64>)]) -> BTreeMap<PartitionId, Option<Wanted>> {
         let want = |fetch_offset| Wanted {

@@ -1,454 +1,156 @@
-//! A shard: one thread's worth of partitions, connections and group coordinators.
+//! A shard: one thread with its partition table and the services that run on it.
 //!
-//! A partition lives on exactly one shard ([`PartitionId::shard`]); nobody else touches it. What another
-//! shard wants of it arrives as a [`Job`]; on the owner's own shard the same call is a plain function
-//! call. The poll round ends with one write per partition that was appended to: the task that writes is
-//! woken by the first append and runs after every connection that was ready has been polled.
-//!
-//! | file | what is there |
-//! | --- | --- |
-//! | `life` | shards begin, and end |
-//! | `logs` | logs are opened, closed, removed, set aside |
-//! | `follow` | partitions take roles and settings, come and go, as the cluster's state says |
-//! | `strays` | folders that are of no replica here go, now or later |
-//! | `open_files` | log files stay within the open-file limit |
-//! | `room` | copies of what others lead leave some on the disk |
+//! This module builds the services and passes changes of the partition table on to them.
 
-mod clean;
-mod follow;
-mod life;
-mod logs;
-mod open_files;
-mod room;
-mod strays;
+pub(crate) mod groups;
+mod thread;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::BytesMut;
-use engine::log::Producers;
-use engine::log::admit::Origin;
-use engine::log::producers::PRODUCERS_MIN;
+use config::BrokerConfig;
+use engine::TopicId;
+use engine::metadata::CONSUMER_OFFSETS;
 use engine::session::{FetchSessions, SessionConfig};
-use engine::{Now, Offset, TopicPartition};
-use storage::AppendError;
-use tokio::sync::{Notify, mpsc, oneshot};
-use wire::record::Header;
-use world::tasks::Turns;
 
-pub(crate) use self::life::{Started, Waiting, load_shards, start_shards};
-
-use self::logs::Offline;
-use self::open_files::OpenFiles;
-use crate::controller::Link;
+use crate::controller::ActiveController;
+use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::coordinator::Coordinator;
-use crate::metrics::Counts;
-use crate::partition::{
-    Acks, AppendOutcome, FlushWanted, Missing, News, Partition, PartitionId, PartitionRef, Refused,
-    flush, flush_after, flush_all,
-};
+use crate::ids::PartitionId;
+use crate::log_manager::LogManager;
+use crate::memory::Allowance;
+use crate::partition::{DirtyPartitions, PartitionRef};
+use crate::replica_manager::{Checkpoints, PartitionListener, ReplicaManager, Throttles};
 use crate::replication::Replication;
-use crate::shared::Shared;
-use crate::tier::Tending;
+use crate::router::Router;
+use crate::tier::{RemoteLogManager, Tiers, begin_behind};
 use crate::trace::Tracer;
 
-/// So many partitions are written before the shard does something else: the first write of each makes a folder
-/// and files, a tenth of a millisecond or more.
-pub(crate) const WRITES_AT_ONCE: u32 = 16;
-/// Files of a partition that nobody used for so long are closed.
-const IDLE: Duration = Duration::from_secs(60);
+pub(crate) use self::thread::{Started, Waiting, inboxes, load_shards, start_shards};
 
-/// Something to do on a shard.
-pub(crate) type Job = Box<dyn FnOnce(&Rc<Shard>) + Send>;
-
-/// How the others reach a shard.
+/// The broker-wide components that a new shard distributes among its services.
 #[derive(Clone)]
-pub(crate) struct ShardRef {
-    jobs: mpsc::UnboundedSender<Job>,
+pub(crate) struct ShardBuilder {
+    pub(crate) logs: Arc<LogManager>,
+    pub(crate) membership: Arc<BrokerLifecycle>,
+    pub(crate) throttles: Arc<Throttles>,
+    pub(crate) checkpoints: Arc<Checkpoints>,
+    pub(crate) controller: Arc<ActiveController>,
+    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) group_memory: Allowance,
+    pub(crate) shards: Router<Shard>,
+    pub(crate) replicas: Router<ReplicaManager>,
 }
 
-impl ShardRef {
-    /// A way to a shard that is to be started with the receiver.
-    #[expect(clippy::disallowed_methods, reason = "its bound is what may arrive (ADR 0006)")]
-    pub(crate) fn new() -> (Self, mpsc::UnboundedReceiver<Job>) {
-        let (jobs, inbox) = mpsc::unbounded_channel();
-        (Self { jobs }, inbox)
-    }
-
-    /// Leaves a job; jobs run in the order in which they were left. A shard that has ended drops it.
-    ///
-    /// Never waits, on purpose: of two requests of one connection that both wait, the later may be woken
-    /// first, and its batch would overtake. What can gather here is bounded by what may arrive at all: the
-    /// memory governor and the requests that each connection may have running.
-    pub(crate) fn send(&self, job: Job) {
-        // An ended shard is a stopping broker: whoever waits for an answer sees its channel closed.
-        let _ = self.jobs.send(job);
-    }
-
-    /// Runs `work` on the shard and brings back its result; `None` if the shard has ended.
-    pub(crate) async fn call<R: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Rc<Shard>) -> R + Send + 'static,
-    ) -> Option<R> {
-        let (tell, told) = oneshot::channel();
-        self.send(Box::new(move |shard| {
-            let _ = tell.send(work(shard));
-        }));
-        told.await.ok()
+impl ShardBuilder {
+    fn build(self, index: usize) -> Rc<Shard> {
+        let state = self.logs.node.state();
+        let broker = &state.settings.broker;
+        let slots = usize::try_from(broker.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+        let sessions = SessionConfig {
+            max_sessions: slots.div_ceil(self.shards.len()),
+            ..SessionConfig::default()
+        };
+        Rc::new_cyclic(|shard: &Weak<Shard>| {
+            let replicas = ReplicaManager::new(
+                index,
+                self.logs,
+                self.membership,
+                self.throttles,
+                self.checkpoints,
+                Weak::<Shard>::clone(shard),
+            );
+            let channel = ControllerChannel::new(&self.controller);
+            let remote_log = Rc::new(RemoteLogManager::new(
+                Rc::clone(&replicas),
+                Arc::clone(&self.tiers),
+                self.controller,
+            ));
+            Shard {
+                coordinator: Coordinator::new(Rc::clone(&replicas), self.tiers, self.group_memory),
+                replication: Replication::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
+                tracer: Tracer::new(&*replicas.node.world.dice, broker),
+                scratch: Rc::new(RefCell::new(vec![0; crate::net::SCRATCH_BYTES])),
+                sessions: RefCell::new(FetchSessions::new(sessions)),
+                news: RefCell::default(),
+                router: self.shards,
+                replicas,
+                remote_log,
+                channel,
+            }
+        })
     }
 }
 
-/// One shard. Lives in an [`Rc`] on its thread.
+/// The services of one shard. Lives in an [`Rc`] on its thread.
 pub(crate) struct Shard {
-    pub(crate) index: usize,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) replicas: Rc<ReplicaManager>,
     pub(crate) coordinator: Coordinator,
-    pub(crate) replication: Replication,
-    /// The way to the active controller.
-    pub(crate) link: Link,
+    replication: Replication,
+    pub(crate) remote_log: Rc<RemoteLogManager>,
+    pub(crate) router: Router<Self>,
+    /// Carries this shard's client requests to the active controller.
+    pub(crate) channel: ControllerChannel,
     pub(crate) tracer: Tracer,
     /// Where all connections of this shard read into.
     pub(crate) scratch: Rc<RefCell<Vec<u8>>>,
-    partitions: RefCell<BTreeMap<PartitionId, PartitionRef>>,
-    /// Logs that could not be opened.
-    offline: RefCell<BTreeMap<PartitionId, Offline>>,
-    /// Producers that were refused before their partition had a log: its folder was another's.
-    early: RefCell<BTreeMap<PartitionId, Producers>>,
-    /// Logs that have lost their ends, though no power was lost.
-    shortened: RefCell<Vec<PartitionId>>,
-    /// A log is to be copied again.
-    pub(crate) damage_found: Notify,
-    /// Appended to in this poll round.
-    round: RefCell<Vec<PartitionRef>>,
-    round_due: Notify,
-    /// Written and not known to be on disk; the flusher's work.
-    unflushed: RefCell<Vec<PartitionRef>>,
-    tail_bytes: Cell<usize>,
-    open_files: OpenFiles,
-    /// What is left of the disk is kept for what has to be written.
-    saves_room: Cell<bool>,
-    /// The logs are being closed: nobody gets one any more.
-    closing: Cell<bool>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).
     pub(crate) sessions: RefCell<FetchSessions>,
     /// What the followers' sessions among them have to look at.
-    pub(crate) news: RefCell<BTreeMap<i32, Arc<News>>>,
-    /// Who looks after what is in the bucket, if there is one.
-    pub(crate) tending: RefCell<Weak<Tending>>,
+    pub(crate) news: RefCell<BTreeMap<i32, Arc<DirtyPartitions>>>,
 }
 
 impl Shard {
-    pub(crate) fn new(index: usize, shared: Arc<Shared>) -> Rc<Self> {
-        Rc::new(Self {
-            index,
-            coordinator: Coordinator::new(),
-            replication: Replication::default(),
-            link: Link::new(&shared),
-            tracer: Tracer::new(&*shared.world.dice, &shared.state().settings.broker),
-            scratch: Rc::new(RefCell::new(vec![0; crate::net::SCRATCH_BYTES])),
-            partitions: RefCell::default(),
-            offline: RefCell::default(),
-            early: RefCell::default(),
-            shortened: RefCell::default(),
-            damage_found: Notify::new(),
-            round: RefCell::default(),
-            round_due: Notify::new(),
-            unflushed: RefCell::default(),
-            tail_bytes: Cell::new(0),
-            open_files: OpenFiles::new(&shared),
-            saves_room: Cell::new(false),
-            closing: Cell::new(false),
-            sessions: RefCell::new(FetchSessions::new(SessionConfig {
-                max_sessions: session_slots(&shared),
-                ..SessionConfig::default()
-            })),
-            news: RefCell::default(),
-            tending: RefCell::default(),
-            shared,
-        })
-    }
-
-    pub(crate) fn now(&self) -> Now {
-        self.shared.now()
-    }
-
-    /// What is counted here.
-    pub(crate) fn counts(&self) -> &Counts {
-        self.shared.metrics.of(self.index)
-    }
-
-    /// A partition of this shard. One that nobody has used yet costs nothing until now.
-    pub(crate) fn partition(self: &Rc<Self>, id: PartitionId) -> Result<PartitionRef, Missing> {
-        if self.closing.get() {
-            return Err(Missing::Stopping);
-        }
-        debug_assert_eq!(id.shard(self.shared.shards()), self.index, "asked the wrong shard");
-        if let Some(partition) = self.partitions.borrow().get(&id) {
-            return Ok(Rc::clone(partition));
-        }
-        if let Some(offline) = self.offline.borrow().get(&id) {
-            return Err(Missing::Offline(offline.why.clone()));
-        }
-        let state = self.shared.state();
-        let topic = state.image.topic_by_id(id.topic).ok_or(Missing::Unknown)?;
-        topic.partition(id.index).ok_or(Missing::Unknown)?;
-        // Others have it: the client is to look for its leader.
-        let settings = self.shared.partition_settings(&state, id).ok_or(Missing::NotLeader)?;
-        let name = TopicPartition { topic: Arc::clone(&topic.name), partition: id.index };
-        if !self.shared.take_folder(&name, id.topic) {
-            return Err(Missing::BeingRemoved);
-        }
-        let mut log = self.shared.log_dir.create(&name, id.topic, Arc::clone(&settings.log));
-        log.set_tail_cap(self.tail_cap());
-        if let Some(early) = self.early.borrow_mut().remove(&id) {
-            log.expect_producers(early);
-        }
-        let partition = Rc::new(RefCell::new(Partition::new(id, log, settings, self.now())));
-        self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
-        self.settle_in(&partition);
-        Ok(partition)
-    }
-
-    /// A read has met a damaged batch in the segment that begins at `from`.
-    pub(crate) fn found_damage(&self, id: PartitionId, from: Offset) {
-        let partition = self.partitions.borrow().get(&id).cloned();
-        if partition.is_some_and(|partition| partition.borrow_mut().found_damage(from)) {
-            self.damage_found.notify_one();
-        }
-    }
-
-    /// All partitions that are open, by id.
-    pub(crate) fn open_partitions(&self) -> Vec<PartitionRef> {
-        self.partitions.borrow().values().cloned().collect()
-    }
-
-    /// Appends one batch; `tell` hears how it ended.
-    pub(crate) fn append(
+    /// Runs `work` on the shard that owns a partition. Returns `None` if that shard has stopped.
+    pub(crate) async fn on_owner<R: Send + 'static>(
         self: &Rc<Self>,
         id: PartitionId,
-        batch: BytesMut,
-        origin: Origin,
-        acks: Acks,
-        tell: oneshot::Sender<AppendOutcome>,
-    ) {
-        let partition = match self.partition(id) {
-            Ok(partition) => partition,
-            Err(missing) => {
-                if let Ok(header) = Header::parse(&batch) {
-                    self.refused(id, &header);
-                }
-                let _ = tell.send(Err(Refused::Missing(missing)));
-                return;
-            }
-        };
-        let now = self.now();
-        let may_append = self.may_append(&partition.borrow(), origin, acks, now);
-        if let Err(refused) = may_append {
-            if let Ok(header) = Header::parse(&batch) {
-                partition.borrow_mut().log.refused(&header, now);
-            }
-            let _ = tell.send(Err(refused));
-            return;
-        }
-        if partition.borrow_mut().append(batch, origin, acks, now, tell) {
-            self.round.borrow_mut().push(partition);
-            self.round_due.notify_one();
-        }
-    }
-
-    /// Whether a batch would be taken now, whatever is in it.
-    pub(crate) fn takes_batches(
-        self: &Rc<Self>,
-        id: PartitionId,
-        origin: Origin,
-        acks: Acks,
-    ) -> Result<(), Refused> {
-        let partition = self.partition(id)?;
-        let partition = partition.borrow();
-        self.may_append(&partition, origin, acks, self.now())
-    }
-
-    /// The batch with this header was refused before it got here.
-    pub(crate) fn refused(self: &Rc<Self>, id: PartitionId, header: &Header) {
-        match self.partition(id) {
-            Ok(partition) => partition.borrow_mut().log.refused(header, self.now()),
-            Err(Missing::BeingRemoved) => {
-                let mut early = self.early.borrow_mut();
-                let producers = early.entry(id).or_default();
-                producers.refused(header, self.now().wall_ms);
-                // As many as a log may remember in any case.
-                producers.keep_newest(PRODUCERS_MIN);
-            }
-            Err(_) => {}
-        }
-    }
-
-    /// Whether a partition takes batches now, whatever is in them.
-    fn may_append(
-        &self,
-        partition: &Partition,
-        origin: Origin,
-        acks: Acks,
-        now: Now,
-    ) -> Result<(), Refused> {
-        if let Some(why) = self.shared.disk_failure.why() {
-            return Err(AppendError::Failed(why.to_owned()).into());
-        }
-        if origin == Origin::Client && self.shared.storage.is_full() {
-            return Err(Refused::StorageLimit { bucket: self.shared.tiers.why_not_copied() });
-        }
-        // One that the controller has not heard lately may have been replaced.
-        if !partition.is_leader() || !self.shared.membership.may_lead(now) {
-            return Err(Missing::NotLeader.into());
-        }
-        if origin == Origin::Client && partition.settings.is_copy {
-            return Err(Refused::Copy);
-        }
-        partition.enough_replicas(acks)
-    }
-
-    /// Ends poll rounds for ever.
-    pub(crate) async fn write_rounds(self: Rc<Self>) {
-        loop {
-            self.round_due.notified().await;
-            let round = std::mem::take(&mut *self.round.borrow_mut());
-            let mut turns = Turns::after_each(WRITES_AT_ONCE);
-            let mut may_wait = true;
-            for partition in round {
-                may_wait = may_wait && self.wait_for_files().await;
-                self.write(&partition);
-                turns.step().await;
-            }
-            self.trim_tails();
-        }
-    }
-
-    /// Writes what is queued in one partition.
-    pub(crate) fn write(&self, partition: &PartitionRef) {
-        let wanted = {
-            let mut partition = partition.borrow_mut();
-            let (tail, size) = (partition.log.tail_bytes(), partition.log.size_bytes());
-            let end = partition.log.state().end();
-            let wanted = partition.write(self.now());
-            if let Some(why) = partition.log.failure() {
-                self.shared.disk_failure.tell(why);
-            }
-            let tail_now = partition.log.tail_bytes();
-            self.tail_bytes.set(self.tail_bytes.get().saturating_sub(tail) + tail_now);
-            let written = partition.log.size_bytes().saturating_sub(size);
-            self.shared.storage.add(written);
-            if partition.is_leader() {
-                let records = partition.log.state().end().abs_diff(end);
-                self.counts().received(partition.counted_as, written, records);
-            } else {
-                self.counts().copied_to_here.add(written);
-            }
-            wanted
-        };
-        match wanted {
-            FlushWanted::Now => flush(&self.shared, partition),
-            FlushWanted::After(delay) => flush_after(&self.shared, partition, delay),
-            FlushWanted::Later => {}
-        }
-        self.track_files(partition);
-        if wanted != FlushWanted::Now {
-            self.list(partition);
-        }
-    }
-
-    /// Has the flusher look at a partition.
-    fn list(&self, partition: &PartitionRef) {
-        let was_listed = std::mem::replace(&mut partition.borrow_mut().is_listed, true);
-        if !was_listed {
-            self.unflushed.borrow_mut().push(Rc::clone(partition));
-        }
-    }
-
-    /// Keeps the newest data of all partitions within the shard's budget: the longest tails give first.
-    pub(crate) fn trim_tails(&self) {
-        let budget = self.shared.tail_budget;
-        if self.tail_bytes.get() <= budget {
-            return;
-        }
-        let partitions = self.partitions.borrow();
-        let tails: Vec<(usize, &PartitionRef)> = partitions
-            .values()
-            .map(|partition| (partition.borrow().log.tail_bytes(), partition))
-            .filter(|(bytes, _)| *bytes > 0)
-            .collect();
-        // An equal share each, with room to grow before the next trim.
-        let share = budget / tails.len().max(1) * 3 / 4;
-        let mut total = 0;
-        for (bytes, partition) in tails {
-            let freed = partition.borrow_mut().log.trim_tail(share);
-            total += bytes - freed;
-        }
-        self.tail_bytes.set(total);
-    }
-
-    /// Bounds what a power loss can take from topics that do not wait for the disk.
-    pub(crate) async fn flush_now_and_then(self: Rc<Self>) {
-        loop {
-            let interval = self.shared.state().settings.broker.flush_interval_ms;
-            self.shared.world.clock.sleep(Duration::from_millis(interval.unsigned_abs())).await;
-            let due = std::mem::take(&mut *self.unflushed.borrow_mut());
-            // A job that runs knows nothing of what was written since it began: those are next.
-            let (busy, due): (Vec<_>, Vec<_>) =
-                due.into_iter().partition(|partition| partition.borrow().is_flushing());
-            self.unflushed.borrow_mut().extend(busy);
-            for partition in &due {
-                partition.borrow_mut().is_listed = false;
-            }
-            flush_all(&self.shared, due).await;
-        }
-    }
-
-    /// Drops what retention says, forgets silent producers, closes idle files.
-    pub(crate) async fn housekeep(self: Rc<Self>) {
-        const STEP: Duration = Duration::from_secs(30);
-        let mut retain_at = self.now().tick;
-        loop {
-            let interval = self.shared.state().settings.broker.log_retention_check_interval_ms;
-            let interval = Duration::from_millis(interval.unsigned_abs());
-            self.shared.world.clock.sleep(STEP.min(interval)).await;
-            let now = self.now();
-            let retain = now.tick >= retain_at;
-            if retain {
-                retain_at = now.after(interval);
-            }
-            for partition in self.open_partitions() {
-                if retain {
-                    self.retain(&partition, now);
-                }
-                partition.borrow_mut().rest(now, IDLE);
-            }
-            self.open_files.prune();
-        }
-    }
-
-    /// Lets go of what need not be on this disk any more.
-    fn retain(&self, partition: &PartitionRef, now: Now) {
-        let removal = {
-            let mut partition = partition.borrow_mut();
-            partition.log.expire_producers(now);
-            partition.log.retain(now)
-        };
-        // Where all were due, what was known of producers has yet to be written.
-        if removal.is_some() || partition.borrow().log.owes_snapshots() {
-            self.list(partition);
-        }
-        if let Some(removal) = removal {
-            partition.borrow_mut().wake_all();
-            self.remove(partition, removal);
+        work: impl FnOnce(&Rc<Self>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let owner = id.shard(self.router.len());
+        if owner == self.replicas.index {
+            Some(work(self))
+        } else {
+            self.router.shard(owner).call(work).await
         }
     }
 }
 
-/// This shard's part of `max.incremental.fetch.session.cache.slots`.
-fn session_slots(shared: &Shared) -> usize {
-    let slots = shared.state().settings.broker.max_incremental_fetch_session_cache_slots;
-    usize::try_from(slots).unwrap_or(0).div_ceil(shared.shards())
+impl PartitionListener for Shard {
+    fn on_changed(&self, partition: &PartitionRef) {
+        let (id, key, is_leader, is_offsets) = {
+            let partition = partition.borrow();
+            let is_offsets = &*partition.name().topic == CONSUMER_OFFSETS;
+            (partition.id, partition.fetcher_key(), partition.is_leader(), is_offsets)
+        };
+        self.replication.assign(partition, key);
+        begin_behind(&self.remote_log, partition);
+        if is_offsets {
+            self.coordinator.follow_leadership(id, is_leader);
+        }
+    }
+
+    fn on_removed(&self, partition: &PartitionRef) {
+        let id = partition.borrow().id;
+        self.replication.assign(partition, None);
+        self.coordinator.follow_leadership(id, false);
+    }
+
+    fn on_truncated(&self, id: PartitionId) {
+        self.replication.ask_anew(id);
+    }
+
+    fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
+        self.coordinator.topics_deleted(topics);
+    }
+
+    fn on_settings(&self, broker: &BrokerConfig) {
+        self.tracer.obey(broker);
+    }
+
+    fn upload_error(&self) -> Option<String> {
+        self.remote_log.tiers.why_not_copied()
+    }
 }

@@ -16,27 +16,27 @@ use engine::metadata::has_skipped;
 use engine::tier::{Manifest, Tier};
 use world::tasks::spawn_local;
 
-use super::Tiers;
 use super::draft::{Draft, Facts, Undone};
 use super::read::Unread;
-use crate::controller::Link;
-use crate::partition::{PartitionId, PartitionRef};
-use crate::replication::cut;
-use crate::shard::Shard;
+use super::{RemoteLogManager, Tiers};
+use crate::controller_client::ControllerChannel;
+use crate::ids::PartitionId;
+use crate::partition::PartitionRef;
+use crate::replica_manager::cut;
 
 /// Pause before what is there is looked up again.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Has a log begin behind what is in the bucket, if it is to and nobody is at it.
-pub(crate) fn begin_behind(shard: &Rc<Shard>, partition: &PartitionRef) {
+pub(crate) fn begin_behind(manager: &Rc<RemoteLogManager>, partition: &PartitionRef) {
     if !partition.borrow_mut().begins_behind() {
         return;
     }
-    let (shard, partition) = (Rc::clone(shard), Rc::clone(partition));
+    let (manager, partition) = (Rc::clone(manager), Rc::clone(partition));
     spawn_local(async move {
         let mut is_told = false;
         while partition.borrow_mut().still_lacks_tier() {
-            match step(&shard, &partition).await {
+            match step(&manager, &partition).await {
                 Ok(()) if !partition.borrow().lacks_tier() => continue,
                 Err(error) if !std::mem::replace(&mut is_told, true) => tracing::warn!(
                     partition = %partition.borrow().name(), %error,
@@ -45,31 +45,31 @@ pub(crate) fn begin_behind(shard: &Rc<Shard>, partition: &PartitionRef) {
                 ),
                 Ok(()) | Err(_) => {}
             }
-            shard.shared.world.clock.sleep(PAUSE).await;
+            manager.replicas.node.world.clock.sleep(PAUSE).await;
         }
     });
 }
 
 /// Does what can be done about it now.
-async fn step(shard: &Rc<Shard>, partition: &PartitionRef) -> Result<(), Undone> {
+async fn step(manager: &Rc<RemoteLogManager>, partition: &PartitionRef) -> Result<(), Undone> {
     if partition.borrow().doubts_tier() {
-        renew(shard, partition).await?;
+        renew(manager, partition).await?;
     }
     if partition.borrow().lacks_tier() {
         let (id, tier) = (partition.borrow().id, partition.borrow().settings.tier);
         // Metadata may come later than the leader's word.
         let Some(tier) = tier else { return Ok(()) };
-        let (manifest, producers) = shard.shared.tiers.end(id, tier).await?;
+        let (manifest, producers) = manager.tiers.end(id, tier).await?;
         partition.borrow_mut().plan_behind(&tier, &manifest, producers);
     }
-    cut(shard, &[Rc::clone(partition)]).await;
+    cut(&manager.replicas, &[Rc::clone(partition)]).await;
     Ok(())
 }
 
 /// Has a recovered quorum point to the newest manifest that is whole, be it that which it knows: no later leader has to
 /// look again.
-async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
-    let (shared, tiers) = (&shard.shared, &shard.shared.tiers);
+async fn renew(manager: &RemoteLogManager, partition: &PartitionRef) -> Result<(), Undone> {
+    let (replicas, tiers) = (&manager.replicas, &manager.tiers);
     let mut facts = Facts::of(&partition.borrow());
     let (id, epoch, known) = (facts.id, facts.epoch, facts.tier);
     let written = facts.epochs.epoch_of(partition.borrow().log.state().end() - 1);
@@ -82,7 +82,7 @@ async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
         return Ok(());
     }
     // Who is left of the former life copies no more from here on.
-    tiers.claim(shared).await?;
+    tiers.claim(&replicas.node).await?;
     let counts = |newest: &Tier| known.is_none_or(|known| succeeds(newest, &known, written));
     let manifest = match tiers.newest(id, known).await?.filter(counts) {
         Some(newest) => {
@@ -96,7 +96,9 @@ async fn renew(shard: &Shard, partition: &PartitionRef) -> Result<(), Undone> {
     };
     match manifest {
         Some(manifest) => {
-            Draft::of(tiers, facts, manifest, true).commit(shared, &Link::new(shared)).await?;
+            Draft::of(tiers, facts, manifest, true)
+                .commit(replicas, &ControllerChannel::new(&manager.controller))
+                .await?;
         }
         None => partition.borrow_mut().found_no_tier(epoch),
     }

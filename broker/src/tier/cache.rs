@@ -12,7 +12,8 @@ use std::time::Duration;
 use engine::tier::ObjectName;
 use world::bucket::BucketError;
 
-use crate::partition::{FetchWait, PartitionId, Readers};
+use crate::ids::PartitionId;
+use crate::partition::{FetchWait, Readers};
 
 /// Bytes that are kept.
 const BYTES_MAX: usize = 40 << 20;

@@ -21,8 +21,8 @@ use world::bucket::BucketError;
 
 use super::owner::Owner;
 use super::{Tiers, millis};
+use crate::controller::ActiveController;
 use crate::metadata::State;
-use crate::shared::Shared;
 
 /// How often it is looked at whether something is due.
 const LOOK: Duration = Duration::from_secs(30);
@@ -44,18 +44,18 @@ struct Memory {
 }
 
 /// For ever, if there is a bucket. Brokers that are not the active controller only look whose it is.
-pub(crate) async fn collect(shared: Arc<Shared>) {
-    if !shared.tiers.is_on() {
+pub(crate) async fn collect(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
+    if !tiers.is_on() {
         return;
     }
     let (mut memory, mut pause): (Option<Memory>, _) = (None, SOON);
     loop {
-        shared.world.clock.sleep(pause).await;
+        active.node.world.clock.sleep(pause).await;
         // Each broker has to find out that the bucket is another's, or its keys are wrong, though nothing is due: one
         // may not reach it though others do.
-        let claimed = shared.tiers.claim(&shared).await;
+        let claimed = tiers.claim(&active.node).await;
         pause = if claimed.is_ok() { LOOK } else { SOON };
-        if !shared.leadership().is_me {
+        if !active.node.leadership().is_me {
             memory = None;
             continue;
         }
@@ -63,14 +63,14 @@ pub(crate) async fn collect(shared: Arc<Shared>) {
             tracing::debug!(%error, "cannot confirm ownership of the bucket");
             continue;
         }
-        let now = shared.now().tick;
+        let now = active.node.now().tick;
         let memory = memory.get_or_insert_with(|| Memory {
             remnants: BTreeMap::new(),
-            lists_at: now + shared.tiers.grace + LOOK,
-            last: shared.state(),
+            lists_at: now + tiers.grace + LOOK,
+            last: active.node.state(),
         });
-        memory.follow(shared.state(), now, shared.tiers.grace);
-        if let Err(error) = memory.collect(&shared, now).await {
+        memory.follow(active.node.state(), now, tiers.grace);
+        if let Err(error) = memory.collect(&tiers, &active, now).await {
             tracing::debug!(
                 %error,
                 "cannot remove objects of deleted topics from the bucket; will retry"
@@ -93,19 +93,23 @@ impl Memory {
         self.last = state;
     }
 
-    async fn collect(&mut self, shared: &Arc<Shared>, now: Duration) -> Result<(), BucketError> {
-        let is_over = |since: &Duration| now >= *since + shared.tiers.grace;
+    async fn collect(
+        &mut self,
+        tiers: &Tiers,
+        active: &Arc<ActiveController>,
+        now: Duration,
+    ) -> Result<(), BucketError> {
+        let is_over = |since: &Duration| now >= *since + tiers.grace;
         let over = self.remnants.iter().filter(|(_, since)| is_over(since));
         let over: Vec<TopicId> = over.map(|(id, _)| *id).collect();
         if over.is_empty() && now < self.lists_at {
             return Ok(());
         }
-        let tiers = &shared.tiers;
         for id in over {
-            let count = tiers.remove_topic(shared, id, |_| true).await?;
+            let count = tiers.remove_topic(active, id, |_| true).await?;
             // If that cannot be noted now, there is nothing to do the next time.
             let forgotten =
-                shared.control.decide(move |controller| controller.forget_remnant(id)).await;
+                active.control.decide(move |controller| controller.forget_remnant(id)).await;
             tracing::info!(
                 topic_id = %id,
                 count,
@@ -114,7 +118,7 @@ impl Memory {
             );
         }
         if now >= self.lists_at {
-            tiers.collect_now(shared).await?;
+            tiers.collect_now(active).await?;
             self.lists_at = now + LIST_EVERY;
         }
         Ok(())
@@ -123,13 +127,20 @@ impl Memory {
 
 impl Tiers {
     /// Lists the bucket for what is left of deleted topics, and removes it. Says how many objects there were.
-    pub(crate) async fn collect_now(&self, shared: &Shared) -> Result<usize, BucketError> {
-        let owner = self.claim(shared).await?;
-        self.remove_strangers(shared, &owner).await
+    pub(crate) async fn collect_now(
+        &self,
+        active: &ActiveController,
+    ) -> Result<usize, BucketError> {
+        let owner = self.claim(&active.node).await?;
+        self.remove_strangers(active, &owner).await
     }
 
     /// Removes what is there of topics that were deleted before the quorum knew of it, and ends old uploads of the others.
-    async fn remove_strangers(&self, shared: &Shared, owner: &Owner) -> Result<usize, BucketError> {
+    async fn remove_strangers(
+        &self,
+        active: &ActiveController,
+        owner: &Owner,
+    ) -> Result<usize, BucketError> {
         let (mut after, mut removed) = (None, 0);
         // One key of each topic is enough.
         while let Some(first) = self.requests.first(after.take()).await? {
@@ -142,14 +153,14 @@ impl Tiers {
             after = Some(format!("{}0", prefix.trim_end_matches('/')));
             // Decided with the quorum: a node that has lost it may not have heard of the topic.
             let is_stranger =
-                shared.control.decide(move |controller| controller.is_stranger(id)).await;
+                active.control.decide(move |controller| controller.is_stranger(id)).await;
             if !is_stranger.map_err(|error| BucketError::Unavailable(error.to_string()))? {
                 self.end_uploads(id, UPLOAD_MAX).await;
                 continue;
             }
             let since_ms = owner.since_ms.saturating_add(millis(SKEW_MAX));
             let is_ours = |name: &ObjectName| name.id.made_ms() > since_ms && self.is_old(name);
-            let count = self.remove_topic(shared, id, is_ours).await?;
+            let count = self.remove_topic(active, id, is_ours).await?;
             removed += count;
             if count > 0 {
                 tracing::info!(
@@ -173,13 +184,13 @@ impl Tiers {
     /// Removes the objects of a topic that `goes` names, as long as the bucket is this cluster's; says how many.
     async fn remove_topic(
         &self,
-        shared: &Shared,
+        active: &ActiveController,
         id: TopicId,
         goes: impl Fn(&ObjectName) -> bool,
     ) -> Result<usize, BucketError> {
         let (mut pages, mut count) = (self.requests.list(topic_prefix(id)), 0);
         while let Some(keys) = pages.next().await? {
-            self.claim(shared).await?;
+            self.claim(&active.node).await?;
             let goes = |key: &String| name_of(key).is_some_and(|name| goes(&name));
             let gone: Vec<String> = keys.into_iter().filter(goes).collect();
             count += gone.len();

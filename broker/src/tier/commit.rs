@@ -1,14 +1,13 @@
 //! The pointer to a manifest is changed by the active controller: what is in the bucket counts from then on.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::tier::Tier;
 use wire::{CommitTierRequest, ErrorCode, Uuid};
 
-use crate::controller::Link;
-use crate::partition::PartitionId;
-use crate::shared::Shared;
+use crate::controller_client::ControllerChannel;
+use crate::ids::PartitionId;
+use crate::replica_manager::ReplicaManager;
 
 /// How long the controller may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,15 +29,15 @@ pub(super) enum Uncommitted {
 
 /// Has the pointer changed, and waits until the partitions of this broker obey it.
 pub(super) async fn commit(
-    shared: &Arc<Shared>,
-    link: &Link,
+    replicas: &ReplicaManager,
+    channel: &ControllerChannel,
     id: PartitionId,
     tier: &Tier,
 ) -> Result<(), Uncommitted> {
-    let clock = &shared.world.clock;
+    let clock = &replicas.node.world.clock;
     let deadline = clock.tick() + PATIENCE;
     loop {
-        match link.ask(request(shared, id, tier), TIMEOUT).await {
+        match channel.ask(request(replicas, id, tier), TIMEOUT).await {
             Ok(answer) => match ErrorCode::from_number(answer.error_code) {
                 Some(ErrorCode::None) => break,
                 // Another one is about to be elected, or was.
@@ -56,7 +55,7 @@ pub(super) async fn commit(
         }
         clock.sleep(PAUSE).await;
     }
-    let mut states = shared.states();
+    let mut states = replicas.node.states();
     let known = async {
         loop {
             let version = {
@@ -68,7 +67,7 @@ pub(super) async fn commit(
                 is_known.then_some(state.version)
             };
             if let Some(version) = version {
-                return shared.followed.reached(version).await;
+                return replicas.node.applied.reached(version).await;
             }
             if states.changed().await.is_err() {
                 return;
@@ -83,10 +82,10 @@ pub(super) async fn commit(
     Ok(())
 }
 
-fn request(shared: &Shared, id: PartitionId, tier: &Tier) -> CommitTierRequest {
+fn request(replicas: &ReplicaManager, id: PartitionId, tier: &Tier) -> CommitTierRequest {
     CommitTierRequest {
-        broker_id: shared.node.0,
-        broker_epoch: shared.membership.epoch(),
+        broker_id: replicas.node.id.0,
+        broker_epoch: replicas.membership.epoch(),
         topic_id: id.topic,
         partition_index: id.index,
         leader_epoch: tier.epoch.0,

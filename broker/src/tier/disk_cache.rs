@@ -20,7 +20,7 @@ use world::{Disk, File, OpenMode};
 
 use super::cache::{Key, Part};
 use super::read::PART_BYTES;
-use crate::partition::PartitionId;
+use crate::ids::PartitionId;
 
 const FILE: &str = "tier-cache";
 /// One in so many bytes of the volume stays free.

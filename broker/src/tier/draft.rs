@@ -24,9 +24,10 @@ use super::commit::{Uncommitted, commit};
 use super::load::unreadable;
 use super::read::Unread;
 use super::{Tiers, key, millis};
-use crate::controller::Link;
-use crate::partition::{Partition, PartitionId};
-use crate::shared::Shared;
+use crate::controller_client::ControllerChannel;
+use crate::ids::PartitionId;
+use crate::partition::Partition;
+use crate::replica_manager::ReplicaManager;
 
 /// Why a manifest was not replaced.
 #[derive(Debug, thiserror::Error)]
@@ -266,8 +267,8 @@ impl<'a> Draft<'a> {
     /// Has the quorum point to it, if anything has changed. Gives what is in force then.
     pub(super) async fn commit(
         mut self,
-        shared: &Arc<Shared>,
-        link: &Link,
+        replicas: &ReplicaManager,
+        channel: &ControllerChannel,
     ) -> Result<(Option<Tier>, Manifest), Undone> {
         let Facts { id, epoch, tier: old, .. } = self.facts;
         if !self.has_changed {
@@ -292,7 +293,7 @@ impl<'a> Draft<'a> {
         };
         let bytes = object.len();
         self.write(tier.name(), object).await?;
-        match commit(shared, link, id, &tier).await {
+        match commit(replicas, channel, id, &tier).await {
             Ok(()) => {}
             Err(Uncommitted::Refused { code: ErrorCode::UnknownTopicId, why }) => {
                 let made = self.made.iter().map(|name| key(id, name)).collect();

@@ -140,7 +140,7 @@ mod tests {
     use world::simulated::{Simulation, SimulationOptions};
 
     use super::*;
-    use crate::partition::PartitionId;
+    use crate::ids::PartitionId;
 
     #[test]
     fn an_object_that_was_cut_is_as_good_as_none_and_told_once() {

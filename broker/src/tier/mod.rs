@@ -15,7 +15,7 @@
 //! | --- | --- |
 //! | `requests` | how the bucket is asked: not by shards, with deadlines, at rates that people set, and less while it does not answer |
 //! | `owner` | whose the bucket is: nobody else may write or remove |
-//! | `tend` | a leader's turn with a partition, when something is due |
+//! | `remote_log_manager` | a leader's turn with a partition, when something is due |
 //! | `diary` | what it remembers between turns |
 //! | `draft` | the next manifest: what goes in, what goes out, and in which order |
 //! | `upload` | a segment on its way |
@@ -49,6 +49,7 @@ mod draft;
 mod load;
 mod owner;
 mod read;
+mod remote_log_manager;
 mod repair;
 mod requests;
 mod rescue;
@@ -56,7 +57,6 @@ mod restore;
 mod scrub;
 mod state;
 mod sweep;
-mod tend;
 mod upload;
 mod verify;
 
@@ -78,19 +78,19 @@ pub(crate) use cache::Load;
 pub(crate) use collect::collect;
 pub(crate) use owner::begin_life;
 pub(crate) use read::{Found, Question, Unread};
+pub(crate) use remote_log_manager::{RemoteLogManager, copies, is_tiered, sweep_soon, tend};
 pub(crate) use requests::{Asked, Carrier};
 pub(crate) use restore::{former_cluster_id, mirror, restore};
 pub(crate) use scrub::scrub;
 pub(crate) use state::keep_state;
-pub(crate) use tend::{Tending, copies, is_tiered, sweep_soon, tend};
 pub(crate) use verify::Verified;
 
 use self::cache::Cache;
 use self::disk_cache::DiskCache;
 use self::requests::rates::Rates;
 use self::requests::{Requests, Right};
+use crate::ids::PartitionId;
 use crate::metrics::Counter;
-use crate::partition::PartitionId;
 
 /// So many pieces are loaded at once, of two megabytes at most.
 const LOADS_AT_ONCE: usize = 8;

@@ -23,7 +23,8 @@ use wire::Uuid;
 use world::bucket::{BucketError, Condition};
 
 use super::Tiers;
-use crate::shared::Shared;
+use crate::controller::ActiveController;
+use crate::node::Node;
 
 const KEY: &str = "owner";
 /// How often it may change while somebody claims it.
@@ -102,25 +103,26 @@ pub(super) async fn cluster_id(bucket: &dyn world::Bucket) -> Result<String, Buc
 }
 
 /// Has the cluster begin its first life once it can, for ever: a level of its features may end it.
-pub(crate) async fn begin_life(shared: Arc<Shared>) {
+pub(crate) async fn begin_life(active: Arc<ActiveController>) {
+    let node = &active.node;
     loop {
-        shared.world.clock.sleep(LOOK).await;
+        node.world.clock.sleep(LOOK).await;
         let can_begin = {
-            let image = &shared.state().image;
+            let image = &node.state().image;
             image.life().is_none() && !image.is_copy() && image.check_tiers().is_ok()
         };
-        if can_begin && shared.leadership().is_me {
-            let id = new_id(&shared);
+        if can_begin && node.leadership().is_me {
+            let id = new_id(node);
             // If it cannot be decided now, it is the next time.
-            let _ = shared.control.decide(move |controller| controller.begin_life(id)).await;
+            let _ = active.control.decide(move |controller| controller.begin_life(id)).await;
         }
     }
 }
 
 /// Whether the user allows an unconditional takeover from `owner`, on a store that rejects the current ETag.
-fn confirm_takeover(shared: &Shared, owner: Life) -> Result<(), String> {
+fn confirm_takeover(node: &Node, owner: Life) -> Result<(), String> {
     let id = owner.id.to_string();
-    if shared.state().settings.broker.tier_takeover.as_ref() == Some(&id) {
+    if node.state().settings.broker.tier_takeover.as_ref() == Some(&id) {
         return Ok(());
     }
     Err(format!(
@@ -130,9 +132,9 @@ fn confirm_takeover(shared: &Shared, owner: Life) -> Result<(), String> {
     ))
 }
 
-fn new_id(shared: &Shared) -> Uuid {
+fn new_id(node: &Node) -> Uuid {
     let mut id = Uuid::ZERO;
-    shared.world.dice.fill("cluster-life", &mut id.0);
+    node.world.dice.fill("cluster-life", &mut id.0);
     id
 }
 
@@ -141,19 +143,19 @@ impl Tiers {
     ///
     /// # Errors
     /// When it is another's, or does not answer; or the cluster has not begun a life yet.
-    pub(super) async fn claim(&self, shared: &Shared) -> Result<Owner, BucketError> {
-        let life = shared.state().image.life();
+    pub(super) async fn claim(&self, node: &Node) -> Result<Owner, BucketError> {
+        let life = node.state().image.life();
         let life = life.ok_or_else(|| {
             BucketError::Unavailable("the cluster has not claimed its bucket yet".to_owned())
         })?;
-        self.claim_for(shared, life).await
+        self.claim_for(node, life).await
     }
 
     /// Takes the bucket over for a life that is later than the last one, whether that is named by the owner or `known`
     /// otherwise.
     pub(super) async fn take_over(
         &self,
-        shared: &Shared,
+        node: &Node,
         known: Option<Life>,
     ) -> Result<Life, BucketError> {
         let owner = match self.requests.get(KEY.to_owned()).await {
@@ -162,7 +164,7 @@ impl Tiers {
             Err(error) => return Err(error),
         };
         if let Some((life, object)) = &owner {
-            let said = shared.state().settings.broker.tier_takeover.clone();
+            let said = node.state().settings.broker.tier_takeover.clone();
             // An earlier try may have claimed it already: then `known` is whose it was.
             let mut lives = [Some(*life), known].into_iter().flatten();
             if !lives.any(|life| said.as_ref() == Some(&life.id.to_string())) {
@@ -171,8 +173,8 @@ impl Tiers {
         }
         let lives = owner.map(|(life, _)| life).into_iter().chain(known);
         let last = lives.map(|life| life.number).max();
-        let life = Life { number: last.unwrap_or(0) + 1, id: new_id(shared) };
-        self.claim_for(shared, life).await?;
+        let life = Life { number: last.unwrap_or(0) + 1, id: new_id(node) };
+        self.claim_for(node, life).await?;
         Ok(life)
     }
 
@@ -193,8 +195,8 @@ impl Tiers {
         }
     }
 
-    async fn claim_for(&self, shared: &Shared, life: Life) -> Result<Owner, BucketError> {
-        let claimed = self.try_claim(shared, life).await?;
+    async fn claim_for(&self, node: &Node, life: Life) -> Result<Owner, BucketError> {
+        let claimed = self.try_claim(node, life).await?;
         if let Some(why) = self.hold_back(claimed.as_ref().err().cloned()) {
             tracing::error!(why, "uploads to and deletions from the bucket are suspended");
         }
@@ -203,10 +205,10 @@ impl Tiers {
 
     async fn try_claim(
         &self,
-        shared: &Shared,
+        node: &Node,
         life: Life,
     ) -> Result<Result<Owner, String>, BucketError> {
-        let (cluster_id, since_ms) = (shared.cluster_id.to_string(), self.clock.wall_ms());
+        let (cluster_id, since_ms) = (node.cluster_id.to_string(), self.clock.wall_ms());
         let me = Owner { cluster_id, life, since_ms };
         // The conditions that the store rejected.
         let mut rejected = Vec::new();
@@ -222,7 +224,7 @@ impl Tiers {
                         (Standing::Earlier, Some(found))
                             if rejected.ends_with(&vec![Condition::Tag(object.tag.clone()); 2]) =>
                         {
-                            match confirm_takeover(shared, found.life) {
+                            match confirm_takeover(node, found.life) {
                                 Ok(()) => Condition::None,
                                 Err(why) => return Ok(Err(why)),
                             }

@@ -19,13 +19,15 @@ use storage::{
     AbortedTransaction, BucketSegment, ReadBucket, ReadError, ReadRequest, TimestampFound,
     TimestampQuery,
 };
+use wire::ErrorCode;
 use world::bucket::BucketError;
 use world::tasks::{Pool, blocking};
 
 use super::cache::{Key, Load, Part};
 use super::load::unreadable;
 use super::{Tiers, key};
-use crate::partition::PartitionId;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
 
 /// Bytes of a segment that are read at once.
 pub(super) const PART_BYTES: u64 = 2 << 20;
@@ -48,6 +50,16 @@ pub(crate) enum Unread {
     Late,
     #[error(transparent)]
     Segment(#[from] ReadError),
+}
+
+impl KafkaCode for Unread {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Segment(error) => error.code(),
+            Self::Loading(_) | Self::Late => ErrorCode::RequestTimedOut,
+            Self::Bucket(_) => ErrorCode::KafkaStorageError,
+        }
+    }
 }
 
 /// What there is for a consumer.

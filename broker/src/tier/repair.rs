@@ -10,7 +10,8 @@ use world::bucket::BucketError;
 
 use super::draft::{Draft, Undone};
 use super::key;
-use crate::partition::{PartitionId, PartitionRef};
+use crate::ids::PartitionId;
+use crate::partition::PartitionRef;
 
 /// Damaged segments that wait at once. Further ones are found again by the next verification.
 const PENDING_MAX: usize = 10_000;

@@ -18,7 +18,7 @@ use world::bucket::BucketError;
 use super::load::unreadable;
 use super::read::Unread;
 use super::{Tiers, key};
-use crate::partition::PartitionId;
+use crate::ids::PartitionId;
 
 /// Whether a manifest has the same records as a log with these epochs, for some offsets and all that it has behind them.
 /// Else what was written here since would be taken for copied.

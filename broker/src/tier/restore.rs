@@ -22,13 +22,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use world::Bucket;
 use world::bucket::BucketError;
 
-use super::key;
 use super::read::Unread;
-use super::{Tiers, owner};
+use super::{Tiers, key, owner};
+use crate::controller::ActiveController;
 use crate::data_dir;
+use crate::ids::PartitionId;
 use crate::metadata::State;
-use crate::partition::PartitionId;
-use crate::shared::Shared;
 
 /// How often a new cluster looks whether it can begin.
 const LOOK: Duration = Duration::from_secs(5);
@@ -40,25 +39,25 @@ const AT_ONCE: usize = 16;
 const FOLLOW: Duration = Duration::from_secs(60);
 
 /// Makes a new cluster go on with what is in its bucket, if it is to.
-pub(crate) async fn restore(shared: Arc<Shared>) {
-    let (began, mut told) = (shared.now().tick, String::new());
+pub(crate) async fn restore(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
+    let (began, mut told) = (active.node.now().tick, String::new());
     loop {
-        shared.world.clock.sleep(LOOK).await;
-        let state = shared.state();
+        active.node.world.clock.sleep(LOOK).await;
+        let state = active.node.state();
         let controller = state.controller();
         if !controller.awaits_restore() {
             return;
         }
-        let is_patient = shared.now().tick < began + PATIENCE;
-        if !shared.leadership().is_me || (is_patient && !all_there(&state)) {
+        let is_patient = active.node.now().tick < began + PATIENCE;
+        if !active.node.leadership().is_me || (is_patient && !all_there(&state)) {
             // Who leads tells why nothing happens.
-            shared.tiers.hold_back(None);
+            tiers.hold_back(None);
             continue;
         }
-        match shared.tiers.begin_anew(&shared, is_patient).await {
+        match tiers.begin_anew(&active, is_patient).await {
             Ok(topics) => topics.iter().for_each(tell),
             Err(why) => {
-                complain(&shared, &mut told, format!("cannot restore the cluster: {why}"));
+                complain(&tiers, &mut told, format!("cannot restore the cluster: {why}"));
             }
         }
     }
@@ -66,12 +65,12 @@ pub(crate) async fn restore(shared: Arc<Shared>) {
 
 /// Makes a new cluster a read-only copy of what another one has in its bucket, if it is to be one, and follows that for
 /// ever.
-pub(crate) async fn mirror(shared: Arc<Shared>) {
-    let began = shared.now().tick;
+pub(crate) async fn mirror(tiers: Arc<Tiers>, active: Arc<ActiveController>) {
+    let began = active.node.now().tick;
     let (mut is_begun, mut told, mut shown) = (false, String::new(), (0, 0));
     loop {
-        shared.world.clock.sleep(if is_begun { FOLLOW } else { LOOK }).await;
-        let (leads, state) = (shared.leadership().is_me, shared.state());
+        active.node.world.clock.sleep(if is_begun { FOLLOW } else { LOOK }).await;
+        let (leads, state) = (active.node.leadership().is_me, active.node.state());
         let controller = state.controller();
         if !state.image.is_copy() && !controller.awaits_restore() {
             // Others may not have heard yet that it is one.
@@ -81,19 +80,19 @@ pub(crate) async fn mirror(shared: Arc<Shared>) {
             continue;
         }
         is_begun = state.image.is_copy();
-        let waits = !is_begun && shared.now().tick < began + PATIENCE && !all_there(&state);
+        let waits = !is_begun && active.node.now().tick < began + PATIENCE && !all_there(&state);
         if !leads || waits {
-            shared.tiers.hold_back(None);
+            tiers.hold_back(None);
             continue;
         }
-        match shared.tiers.show(&shared, &mut shown).await {
+        match tiers.show(&active, &mut shown).await {
             Ok(()) => {
-                shared.tiers.hold_back(None);
+                tiers.hold_back(None);
                 told.clear();
             }
             Err(why) => {
                 complain(
-                    &shared,
+                    &tiers,
                     &mut told,
                     format!("cannot refresh the read-only copy from the bucket: {why}"),
                 );
@@ -103,11 +102,11 @@ pub(crate) async fn mirror(shared: Arc<Shared>) {
 }
 
 /// Has everybody who asks know why, and the log once.
-fn complain(shared: &Shared, told: &mut String, why: String) {
+fn complain(tiers: &Tiers, told: &mut String, why: String) {
     if why != *told {
         tracing::warn!("{why}");
     }
-    shared.tiers.hold_back(Some(why.clone()));
+    tiers.hold_back(Some(why.clone()));
     *told = why;
 }
 
@@ -149,12 +148,12 @@ impl Tiers {
     /// Goes on with what is there, if it can; says what has come back, or in words why nothing has.
     async fn begin_anew(
         self: &Arc<Self>,
-        shared: &Shared,
+        active: &ActiveController,
         is_patient: bool,
     ) -> Result<Vec<RestoredTopic>, String> {
-        let before = self.newest_state(shared).await?.image;
+        let before = self.newest_state(&active.node).await?.image;
         let missing = {
-            let state = shared.state();
+            let state = active.node.state();
             let controller = state.controller();
             controller.brokers_missing(&before)
         };
@@ -166,26 +165,26 @@ impl Tiers {
                  startup"
             ));
         }
-        let life = self.take_over(shared, before.life()).await;
+        let life = self.take_over(&active.node, before.life()).await;
         let life = life.map_err(|error| error.to_string())?;
         // The former owner may have written until now.
-        let image = self.newest_state(shared).await?.image;
+        let image = self.newest_state(&active.node).await?.image;
         let tiers = self.newest_of_all(&image).await.map_err(|error| error.to_string())?;
         let remains = Remains { image, tiers };
         let decided =
-            shared.control.decide(move |controller| controller.restore(&remains, life)).await;
+            active.control.decide(move |controller| controller.restore(&remains, life)).await;
         decided.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
     /// Brings a read-only copy up to date; says in words why it cannot. `shown` is the life and the version of the last
     /// state: a store may list an older one after that.
-    async fn show(&self, shared: &Shared, shown: &mut (u64, u64)) -> Result<(), String> {
-        let State { image: of, version, .. } = self.newest_state(shared).await?;
+    async fn show(&self, active: &ActiveController, shown: &mut (u64, u64)) -> Result<(), String> {
+        let State { image: of, version, .. } = self.newest_state(&active.node).await?;
         let newest = (of.life().map_or(0, |life| life.number), version);
         if newest < *shown {
             return Ok(());
         }
-        let decided = shared.control.decide(move |controller| controller.mirror(&of)).await;
+        let decided = active.control.decide(move |controller| controller.mirror(&of)).await;
         decided.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         *shown = newest;
         Ok(())

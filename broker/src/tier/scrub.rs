@@ -11,11 +11,11 @@ use std::time::Duration;
 use engine::Offset;
 use engine::tier::{ObjectId, Stored, Tier};
 
-use super::Tiers;
 use super::read::Unread;
 use super::requests::Right;
-use crate::partition::{PartitionId, PartitionRef};
-use crate::shard::Shard;
+use super::{RemoteLogManager, Tiers};
+use crate::ids::PartitionId;
+use crate::partition::PartitionRef;
 
 /// How often it is looked whose turn has come, unless all have theirs more often.
 const LOOK: Duration = Duration::from_secs(3600);
@@ -24,27 +24,26 @@ const LOOK_MIN: Duration = Duration::from_secs(60);
 const RATE: u64 = 8 << 20;
 
 /// For ever, if there is a bucket.
-pub(crate) async fn scrub(shard: Rc<Shard>) {
-    let shared = &shard.shared;
-    if !shared.tiers.is_on() {
+pub(crate) async fn scrub(manager: Rc<RemoteLogManager>) {
+    if !manager.tiers.is_on() {
         return;
     }
-    let clock = &shared.world.clock;
+    let clock = &manager.replicas.node.world.clock;
     let mut from_ms = clock.wall_ms();
     loop {
-        let interval_ms = shared.state().settings.broker.tier_verify_interval_ms;
+        let interval_ms = manager.replicas.node.state().settings.broker.tier_verify_interval_ms;
         let interval =
             u64::try_from(interval_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         clock.sleep(interval.map_or(LOOK, |interval| interval.clamp(LOOK_MIN, LOOK))).await;
-        if shared.tiers.requests.rests(&[Right::Get]) {
+        if manager.tiers.requests.rests(&[Right::Get]) {
             // Those whose turn it is have it when the bucket answers again.
             continue;
         }
         let to_ms = clock.wall_ms();
         if interval_ms > 0 {
             let is_due = |id: ObjectId| id.is_due(from_ms..to_ms, interval_ms);
-            for partition in shard.open_partitions() {
-                if let Err(error) = look_through(&shard, &partition, is_due).await {
+            for partition in manager.replicas.open_partitions() {
+                if let Err(error) = look_through(&manager, &partition, is_due).await {
                     tracing::debug!(
                         partition = %partition.borrow().name(), %error,
                         "cannot finish verifying remote segments"
@@ -58,11 +57,11 @@ pub(crate) async fn scrub(shard: Rc<Shard>) {
 
 /// Looks at those segments of a partition whose turn it is, as long as this broker leads it.
 async fn look_through(
-    shard: &Shard,
+    manager: &RemoteLogManager,
     partition: &PartitionRef,
     is_due: impl Fn(ObjectId) -> bool,
 ) -> Result<(), Unread> {
-    let tiers = &shard.shared.tiers;
+    let tiers = &manager.tiers;
     let mut from = Offset::MIN;
     while let Some((id, tier)) = led(partition) {
         let next = tiers.settle(move |tiers| {
@@ -74,7 +73,7 @@ async fn look_through(
         for stored in segments.iter().filter(|stored| is_due(stored.id)) {
             let damage = tiers.damage_of(id, stored).await?;
             if let Some(damage) = damage
-                && is_needed(shard, partition, stored).await?
+                && is_needed(manager, partition, stored).await?
             {
                 tiers.figures.damaged.one();
                 tiers.repairs.request(id, *stored);
@@ -85,7 +84,7 @@ async fn look_through(
                 );
             }
             let pause = Duration::from_secs(stored.log_bytes / RATE);
-            shard.shared.world.clock.sleep(pause).await;
+            manager.replicas.node.world.clock.sleep(pause).await;
         }
         from = last.end;
     }
@@ -101,7 +100,7 @@ fn led(partition: &PartitionRef) -> Option<(PartitionId, Tier)> {
 
 /// Whether a segment still counts: what was replaced meanwhile may be gone.
 async fn is_needed(
-    shard: &Shard,
+    manager: &RemoteLogManager,
     partition: &PartitionRef,
     stored: &Stored,
 ) -> Result<bool, Unread> {
@@ -111,5 +110,5 @@ async fn is_needed(
         let manifest = tiers.manifest(id, &tier)?;
         tiers.find(id, &manifest, base, i64::MIN)
     };
-    Ok(shard.shared.tiers.settle(find).await?.as_ref() == Some(stored))
+    Ok(manager.tiers.settle(find).await?.as_ref() == Some(stored))
 }

@@ -18,24 +18,24 @@ use world::bucket::{BucketError, Condition};
 
 use super::Tiers;
 use crate::metadata::State;
-use crate::shared::Shared;
+use crate::node::Node;
 
 const PREFIX: &str = "state/";
 /// How often it is written, if it has changed.
 const EVERY: Duration = Duration::from_secs(60);
 
 /// Keeps the state in the bucket, for ever.
-pub(crate) async fn keep_state(shared: Arc<Shared>) {
+pub(crate) async fn keep_state(tiers: Arc<Tiers>, node: Arc<Node>) {
     let mut kept = None;
     loop {
-        shared.world.clock.sleep(EVERY).await;
-        let state = shared.state();
-        let is_due = shared.leadership().is_me && kept != Some(state.version);
+        node.world.clock.sleep(EVERY).await;
+        let state = node.state();
+        let is_due = node.leadership().is_me && kept != Some(state.version);
         // One without topics has nothing to lose, and may be about to get some.
         if !is_due || state.image.topics().next().is_none() {
             continue;
         }
-        match shared.tiers.write_state(&shared, &state).await {
+        match tiers.write_state(&node, &state).await {
             Ok(()) => kept = Some(state.version),
             Err(error) => {
                 tracing::debug!(%error, "cannot upload the cluster metadata snapshot; will retry");
@@ -57,11 +57,11 @@ enum Unusable {
 
 impl Tiers {
     /// Writes a state, and removes all but that and the one before.
-    async fn write_state(&self, shared: &Shared, state: &State) -> Result<(), BucketError> {
-        self.claim(shared).await?;
+    async fn write_state(&self, node: &Node, state: &State) -> Result<(), BucketError> {
+        self.claim(node).await?;
         let life = state.image.life().map_or(0, |life| life.number);
         let key = format!("{PREFIX}{life:010}-{:020}-{}", state.version, self.new_id());
-        let object = encode(&shared.cluster_id, &state.to_snapshot());
+        let object = encode(&node.cluster_id, &state.to_snapshot());
         self.requests.put(key, object, Condition::None).await?;
         let mut keys = self.states().await?;
         keys.truncate(keys.len().saturating_sub(2));
@@ -81,14 +81,14 @@ impl Tiers {
     ///
     /// # Errors
     /// In words, when there is none, or it cannot be read now.
-    pub(super) async fn newest_state(&self, shared: &Shared) -> Result<State, String> {
+    pub(super) async fn newest_state(&self, node: &Node) -> Result<State, String> {
         let keys = self.states().await.map_err(|error| error.to_string())?;
         for key in keys.into_iter().rev() {
             let object = match self.requests.get(key.clone()).await {
                 Err(BucketError::NotFound(_)) => continue,
                 object => object.map_err(|error| error.to_string())?,
             };
-            let snapshot = match decode(&shared.cluster_id, &object.bytes) {
+            let snapshot = match decode(&node.cluster_id, &object.bytes) {
                 Ok(snapshot) => snapshot,
                 Err(Unusable::Damaged) => {
                     tracing::warn!(key, "a cluster metadata snapshot in the bucket is corrupt");
@@ -96,8 +96,8 @@ impl Tiers {
                 }
                 Err(Unusable::Refused(why)) => return Err(format!("{key}: {why}")),
             };
-            let mut state = State::clone(&shared.state());
-            state.restore(snapshot, shared.node).map_err(|error| format!("{key}: {error}"))?;
+            let mut state = State::clone(&node.state());
+            state.restore(snapshot, node.id).map_err(|error| format!("{key}: {error}"))?;
             return Ok(state);
         }
         let why = "the bucket has no cluster metadata snapshot; hint: check the prefix in \

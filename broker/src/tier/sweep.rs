@@ -10,8 +10,8 @@ use world::bucket::BucketError;
 
 use super::read::Unread;
 use super::{Tiers, millis};
-use crate::partition::PartitionId;
-use crate::shared::Shared;
+use crate::ids::PartitionId;
+use crate::node::Node;
 
 impl Tiers {
     /// Removes objects of a partition that nothing names: `manifest` is what `tier` points to, and the caller leads
@@ -19,7 +19,7 @@ impl Tiers {
     /// there were, and after how long the first of those may go that are too young: who leads no more may yet have written them.
     pub(super) async fn sweep(
         self: &Arc<Self>,
-        shared: &Shared,
+        node: &Node,
         id: PartitionId,
         epoch: LeaderEpoch,
         tier: Option<&Tier>,
@@ -51,7 +51,7 @@ impl Tiers {
         let count = manifests.len() + others.len();
         if count > 0 {
             // Listing takes a while, and who has taken the bucket over meanwhile may go on with one of these.
-            self.claim(shared).await?;
+            self.claim(node).await?;
         }
         // Who looks for a manifest, as the pointer was lost, is not to find one that names what is gone.
         self.requests.delete(manifests).await?;

@@ -14,7 +14,7 @@ use world::bucket::BucketError;
 use super::read::Unread;
 use super::upload::PART_MIB;
 use super::{Tiers, key};
-use crate::partition::PartitionId;
+use crate::ids::PartitionId;
 
 /// What is read at once.
 const PART_BYTES: u64 = (PART_MIB as u64) << 20;

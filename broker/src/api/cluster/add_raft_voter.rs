@@ -5,8 +5,8 @@ use engine::BrokerId;
 use wire::{AddRaftVoterRequest, AddRaftVoterResponse, ErrorCode};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
+use crate::errors::KafkaCode;
 use crate::quorum::VoterChange;
 
 pub(crate) async fn handle(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
@@ -15,8 +15,7 @@ pub(crate) async fn handle(call: Call, request: AddRaftVoterRequest) -> AddRaftV
         error_message: text(&why),
         ..Default::default()
     };
-    let shared = call.shared();
-    if request.cluster_id.as_ref().is_some_and(|id| **id != *shared.cluster_id) {
+    if request.cluster_id.as_ref().is_some_and(|id| **id != *call.node().cluster_id) {
         return refused(ErrorCode::InconsistentClusterId, &"the cluster id does not match");
     }
     if request.voter_id < 0 {
@@ -30,7 +29,7 @@ pub(crate) async fn handle(call: Call, request: AddRaftVoterRequest) -> AddRaftV
         directory: request.voter_directory_id,
         address: format!("{}:{}", listener.host, listener.port),
     };
-    match shared.quorum.change(change).await {
+    match call.controller().quorum.change(change).await {
         Ok(()) => AddRaftVoterResponse { error_message: None, ..Default::default() },
         Err(error) => refused(error.code(), &error),
     }

@@ -10,5 +10,5 @@ pub(crate) async fn handle(
     call: Call,
     request: AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
-    request.answer(call.shared()).await
+    request.answer(call.controller()).await
 }

@@ -19,16 +19,15 @@ pub(crate) async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersio
     if call.version >= 3 && !is_named {
         return refused(ErrorCode::InvalidRequest);
     }
-    let shared = call.shared();
     if is_named {
         call.context.client.get_or_init(|| {
             let (name, version) = (&request.client_software_name, &request.client_software_version);
-            shared.metrics.clients.enter(name, version)
+            call.logs().metrics.clients.enter(name, version)
         });
     }
     // An address may have passed on to another cluster or broker (KIP-1242).
-    let is_other_cluster = request.cluster_id.is_some_and(|id| *id != *shared.cluster_id);
-    let is_other_node = request.node_id != -1 && request.node_id != shared.node.0;
+    let is_other_cluster = request.cluster_id.is_some_and(|id| *id != *call.node().cluster_id);
+    let is_other_node = request.node_id != -1 && request.node_id != call.node().id.0;
     if is_other_cluster || is_other_node {
         return refused(ErrorCode::RebootstrapRequired);
     }

@@ -9,5 +9,5 @@ use crate::controller::Ask;
 
 pub(crate) async fn handle(call: Call, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
     call.context.heartbeats_of.set(Some(BrokerId(request.broker_id)));
-    request.answer(call.shared()).await
+    request.answer(call.controller()).await
 }

@@ -10,5 +10,5 @@ pub(crate) async fn handle(
     call: Call,
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
-    request.answer(call.shared()).await
+    request.answer(call.controller()).await
 }

@@ -7,5 +7,5 @@ use super::super::context::Call;
 use crate::controller::Ask;
 
 pub(crate) async fn handle(call: Call, request: CommitTierRequest) -> CommitTierResponse {
-    request.answer(call.shared()).await
+    request.answer(call.controller()).await
 }

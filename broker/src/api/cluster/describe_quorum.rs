@@ -3,7 +3,7 @@
 //! Offsets are positions in the quorum's log, as Kafka tells them. When a voter had all is told only while it
 //! has: then it is when it was last heard of. Observers are the other brokers: how many decisions they lack, the leader knows from their heartbeats.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use engine::BrokerId;
 use engine::metadata::{Broker, Controller, Decision};
@@ -29,13 +29,13 @@ pub(crate) async fn handle(call: Call, request: DescribeQuorumRequest) -> Descri
     };
     // One that is cut off may be told of itself only that it leads.
     let nothing = |_: &Controller<'_>| Decision { records: Vec::new(), reply: () };
-    if let Err(error) = call.shared().control.decide(nothing).await {
+    if let Err(error) = call.controller().control.decide(nothing).await {
         return refused(&error);
     }
-    let Some(progress) = call.shared().quorum.progress().await else {
+    let Some(progress) = call.controller().quorum.progress().await else {
         return refused(&"the broker is stopping");
     };
-    let now_ms = call.shared().now().wall_ms;
+    let now_ms = call.node().now().wall_ms;
     let tells_nodes = call.version >= NODES_SINCE;
     let topics = request.topics.into_iter().map(|topic| {
         let is_it = |index| *topic.topic_name == *METADATA_TOPIC && index == METADATA_PARTITION;
@@ -88,12 +88,11 @@ fn describe(progress: &Progress, now_ms: i64, tells_disks: bool) -> PartitionDat
 
 /// The nodes without a vote; only the leader knows them.
 fn observers(call: &Call, progress: &Progress, tells_disks: bool) -> Vec<ReplicaState> {
-    let shared = call.shared();
-    if progress.leader != Some(shared.node) {
+    if progress.leader != Some(call.node().id) {
         return Vec::new();
     }
     let state = call.state();
-    let known_by = shared.known_by.lock().unwrap_or_else(PoisonError::into_inner);
+    let known_by = call.controller().broker_offsets();
     let votes = |id| progress.voters.iter().any(|voter| voter.id == id);
     let others = state.image.brokers().filter(|(id, node)| !node.fenced && !votes(*id));
     let observer = |(id, broker): (BrokerId, &Arc<Broker>)| {

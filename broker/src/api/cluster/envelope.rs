@@ -9,7 +9,7 @@ use super::super::{forward, start_here};
 use crate::net::Reply;
 
 pub(crate) async fn handle(call: Call, request: EnvelopeRequest) -> EnvelopeResponse {
-    if !call.shared().leadership().is_me {
+    if !call.node().leadership().is_me {
         return forward::refused(ErrorCode::NotController);
     }
     let context = call.context.on_behalf_of(&request.client_host_address);

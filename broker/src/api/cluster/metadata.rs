@@ -93,8 +93,8 @@ pub(crate) async fn handle(call: Call, request: MetadataRequest) -> MetadataResp
     };
     MetadataResponse {
         brokers,
-        cluster_id: Some(Str::from(&*call.shared().cluster_id)),
-        controller_id: call.shared().controller().0,
+        cluster_id: Some(Str::from(&*call.node().cluster_id)),
+        controller_id: call.node().advertised_controller().0,
         topics: topics.into_iter().map(authorized).collect(),
         cluster_authorized_operations: operations::if_asked(
             request.include_cluster_authorized_operations,

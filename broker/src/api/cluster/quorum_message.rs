@@ -5,5 +5,5 @@ use wire::{QuorumMessageRequest, QuorumMessageResponse};
 use super::super::context::Call;
 
 pub(crate) async fn handle(call: Call, request: QuorumMessageRequest) -> QuorumMessageResponse {
-    call.shared().quorum.deliver(request).await
+    call.controller().quorum.deliver(request).await
 }

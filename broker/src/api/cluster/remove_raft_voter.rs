@@ -5,8 +5,8 @@ use engine::BrokerId;
 use wire::{ErrorCode, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
+use crate::errors::KafkaCode;
 use crate::quorum::VoterChange;
 
 pub(crate) async fn handle(call: Call, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
@@ -15,8 +15,7 @@ pub(crate) async fn handle(call: Call, request: RemoveRaftVoterRequest) -> Remov
         error_message: text(&why),
         ..Default::default()
     };
-    let shared = call.shared();
-    if request.cluster_id.as_ref().is_some_and(|id| **id != *shared.cluster_id) {
+    if request.cluster_id.as_ref().is_some_and(|id| **id != *call.node().cluster_id) {
         return refused(ErrorCode::InconsistentClusterId, &"the cluster id does not match");
     }
     if request.voter_id < 0 {
@@ -26,7 +25,7 @@ pub(crate) async fn handle(call: Call, request: RemoveRaftVoterRequest) -> Remov
         node: BrokerId(request.voter_id),
         directory: request.voter_directory_id,
     };
-    match shared.quorum.change(change).await {
+    match call.controller().quorum.change(change).await {
         Ok(()) => RemoveRaftVoterResponse { error_message: None, ..Default::default() },
         Err(error) => refused(error.code(), &error),
     }

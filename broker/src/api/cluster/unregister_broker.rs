@@ -5,15 +5,15 @@ use engine::metadata::UnregisterBrokerError;
 use wire::{ErrorCode, Str, UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
+use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
     call: Call,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     let id = BrokerId(request.broker_id);
-    let decided = call.shared().control.decide(move |controller| {
+    let decided = call.controller().control.decide(move |controller| {
         // The request names no epoch: whichever process has registered last is meant.
         let epoch = controller.image.broker(id).map_or(-1, |broker| broker.epoch);
         controller.unregister_broker(id, epoch)

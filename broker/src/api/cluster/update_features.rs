@@ -1,14 +1,14 @@
 //! Answers ApiKey 57, UpdateFeatures: finalizes other levels of features (KIP-584), all that are asked for or
 //! none.
 
-use engine::metadata::{FeatureProblem, FeatureUpdate, UpdateFeaturesError, UpdateType};
+use engine::metadata::{FeatureUpdate, UpdateType};
 use wire::update_features::request::FeatureUpdateKey;
 use wire::update_features::response::UpdatableFeatureResult;
 use wire::{ErrorCode, Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
+use crate::errors::KafkaCode;
 
 /// From here on it is said how a level may change; before, only whether it may go down.
 const TYPES_SINCE: i16 = 1;
@@ -33,7 +33,7 @@ pub(crate) async fn handle(call: Call, request: UpdateFeaturesRequest) -> Update
     let validate_only = request.validate_only;
     let update =
         move |c: &engine::metadata::Controller<'_>| c.update_features(&updates, validate_only);
-    match call.shared().control.decide(update).await {
+    match call.controller().control.decide(update).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => return refused(error.code(), &error),
         Err(error) => return refused(error.code(), &error),
@@ -54,20 +54,5 @@ fn update_type(asked: &FeatureUpdateKey, version: i16) -> Option<UpdateType> {
         (true, true, _) | (false, _, 2) => Some(UpdateType::SafeDowngrade),
         (false, _, 3) => Some(UpdateType::UnsafeDowngrade),
         (false, _, _) => None,
-    }
-}
-
-impl KafkaCode for UpdateFeaturesError {
-    fn code(&self) -> ErrorCode {
-        match self.why {
-            FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
-            FeatureProblem::Unknown
-            | FeatureProblem::Controller(_)
-            | FeatureProblem::Broker { .. }
-            | FeatureProblem::Downgrade(_)
-            | FeatureProblem::Upgrade(_)
-            | FeatureProblem::Tiered(_)
-            | FeatureProblem::Lost(_) => ErrorCode::InvalidUpdateVersion,
-        }
     }
 }

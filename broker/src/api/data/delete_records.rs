@@ -12,12 +12,12 @@ use wire::delete_records::response::{DeleteRecordsPartitionResult, DeleteRecords
 use wire::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::owners::ask_owners;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
 use crate::metadata::State;
-use crate::partition::PartitionId;
-use crate::shard::Shard;
+use crate::replica_manager::ReplicaManager;
 
 /// Between two looks at whether the followers have moved their start.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(5);
@@ -45,7 +45,7 @@ pub(crate) async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteR
         .into_iter()
         .map(|answer| answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)))
         .collect();
-    let written = call.shared().write_checkpoints().await;
+    let written = call.replicas().checkpoints.write().await;
     if let Err(error) = &written {
         tracing::error!(
             %error,
@@ -92,7 +92,7 @@ async fn until_all_follow(
     advanced: &mut [Result<i64, ErrorCode>],
     limit: Duration,
 ) {
-    let clock = &call.shared().world.clock;
+    let clock = &call.node().world.clock;
     let deadline = clock.tick().saturating_add(limit);
     let done = zip(ids, &*advanced).enumerate();
     let mut waiting: Vec<(usize, PartitionId, i64)> =
@@ -120,8 +120,12 @@ async fn until_all_follow(
     }
 }
 
-fn all_follow(shard: &Rc<Shard>, id: PartitionId, start: i64) -> Result<bool, ErrorCode> {
-    let partition = shard.partition(id).map_err(|missing| missing.code())?;
+fn all_follow(
+    replicas: &Rc<ReplicaManager>,
+    id: PartitionId,
+    start: i64,
+) -> Result<bool, ErrorCode> {
+    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
     match partition.is_leader() {
         true => Ok(partition.all_begin_at(start)),
@@ -130,11 +134,15 @@ fn all_follow(shard: &Rc<Shard>, id: PartitionId, start: i64) -> Result<bool, Er
 }
 
 /// Runs on the owner; gives the start. An offset at or below it is fine already.
-fn advance_here(shard: &Rc<Shard>, id: PartitionId, asked: i64) -> Result<i64, ErrorCode> {
-    let partition = shard.partition(id).map_err(|missing| missing.code())?;
+fn advance_here(
+    replicas: &Rc<ReplicaManager>,
+    id: PartitionId,
+    asked: i64,
+) -> Result<i64, ErrorCode> {
+    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let (start, removal) = {
         let mut partition = partition.borrow_mut();
-        if !partition.is_leader() || !shard.shared.membership.may_lead(shard.now()) {
+        if !partition.is_leader() || !replicas.membership.may_lead(replicas.now()) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         if partition.log.failure().is_some() {
@@ -151,7 +159,7 @@ fn advance_here(shard: &Rc<Shard>, id: PartitionId, asked: i64) -> Result<i64, E
     };
     if let Some(job) = removal {
         // In the background, and not before the new start is on disk.
-        shard.remove(&partition, job);
+        replicas.remove(&partition, job);
     }
     Ok(start)
 }

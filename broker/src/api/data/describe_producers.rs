@@ -7,11 +7,11 @@ use wire::describe_producers::response::{PartitionResponse, ProducerState, Topic
 use wire::{DescribeProducersRequest, DescribeProducersResponse, ErrorCode, Str, Uuid};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::owners::ask_owners;
-use crate::partition::PartitionId;
-use crate::shard::Shard;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::replica_manager::ReplicaManager;
 
 pub(crate) async fn handle(
     call: Call,
@@ -26,7 +26,7 @@ pub(crate) async fn handle(
     for (name, indexes) in wanted {
         let topic = state.image.topic(&name).map_or(Uuid::ZERO, |topic| topic.id);
         let asks = indexes.iter().map(|&index| (PartitionId { topic, index }, ())).collect();
-        let answers = ask_owners(&call, asks, |shard, id, ()| producers(shard, id)).await;
+        let answers = ask_owners(&call, asks, |replicas, id, ()| producers(replicas, id)).await;
         let partitions = indexes.into_iter().zip(answers).map(|(partition_index, answer)| {
             let (error_code, active_producers) =
                 match answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) {
@@ -45,8 +45,11 @@ pub(crate) async fn handle(
     DescribeProducersResponse { topics, ..Default::default() }
 }
 
-fn producers(shard: &Rc<Shard>, id: PartitionId) -> Result<Vec<ProducerState>, ErrorCode> {
-    let partition = shard.partition(id).map_err(|missing| missing.code())?;
+fn producers(
+    replicas: &Rc<ReplicaManager>,
+    id: PartitionId,
+) -> Result<Vec<ProducerState>, ErrorCode> {
+    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
     let states = partition.log.producers().iter().filter_map(|(producer_id, producer)| {
         Some(ProducerState {

@@ -10,7 +10,7 @@ use wire::visit::fetch::Fetch;
 
 use super::super::Body;
 use super::super::context::Call;
-use super::reader::Reader;
+use crate::log_reader::Reader;
 
 /// From here on consumers say where they are, and may be sent to followers (KIP-392).
 const RACKS_SINCE: i16 = 11;

@@ -36,7 +36,7 @@ impl Leaders {
         }
         let state = call.state();
         let partition = topic_by(&state, name, id)?.partition(index)?;
-        let BrokerId(leader) = partition.leader.filter(|id| *id != call.shared().node)?;
+        let BrokerId(leader) = partition.leader.filter(|id| *id != call.node().id)?;
         let address = call.address_of(state.image.broker(BrokerId(leader))?)?;
         self.0.insert(leader, address);
         Some(Hint { leader, epoch: partition.leader_epoch.0 })

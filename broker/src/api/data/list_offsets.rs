@@ -15,12 +15,13 @@ use wire::{ErrorCode, ListOffsetsRequest, ListOffsetsResponse};
 use world::tasks::{Pool, blocking};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::owners::ask_owners;
-use super::reader::refusal;
-use crate::partition::{Partition, PartitionId};
-use crate::shard::Shard;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::log_reader::refusal;
+use crate::partition::Partition;
+use crate::replica_manager::ReplicaManager;
 use crate::tier;
 
 /// So many partitions of one request are searched at the same time: the bucket may take a while for each.
@@ -175,10 +176,10 @@ pub(super) async fn look_up(
 }
 
 /// Runs on the owner.
-fn ask_here(shard: &Rc<Shard>, id: PartitionId, ask: Ask) -> Result<Found, ErrorCode> {
-    let partition = shard.partition(id).map_err(|missing| missing.code())?;
+fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Result<Found, ErrorCode> {
+    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
-    if let Some(code) = refusal(shard, &partition, ask.current_leader_epoch) {
+    if let Some(code) = refusal(replicas, &partition, ask.current_leader_epoch) {
         return Err(code);
     }
     // The watermark of an earlier leader may be ahead of what is known here (KIP-207).
@@ -234,8 +235,8 @@ async fn settle(call: &Call, found: Found) -> Result<Offset, ErrorCode> {
         }
     };
     let in_bucket = match tiered {
-        Some(question) => call.shared().tiers.search(id, question).await.map_err(|error| {
-            call.shared().tiers.missed(&error);
+        Some(question) => call.tiers().search(id, question).await.map_err(|error| {
+            call.tiers().missed(&error);
             tracing::debug!(%error, "offset lookup by timestamp failed in remote storage");
             error.code()
         })?,
@@ -261,9 +262,9 @@ async fn search_here(
     id: PartitionId,
     search: TimestampSearch,
 ) -> Result<Option<TimestampFound>, ErrorCode> {
-    let tasks = Arc::clone(&call.shared().world.tasks);
+    let tasks = Arc::clone(&call.node().world.tasks);
     blocking(&*tasks, Pool::Read, move || search.run()).await.map_err(|error| {
-        if call.shared().read_failed(id, &error) {
+        if call.replicas().read_failed(id, &error) {
             tracing::error!(%error, "offset lookup by timestamp failed");
         }
         error.code()

@@ -10,7 +10,7 @@ use wire::{ErrorCode, ListTimestampsRequest, ListTimestampsResponse};
 use super::super::context::Call;
 use super::super::number;
 use super::list_offsets::{Ask, Question, Visible, look_up};
-use crate::partition::PartitionId;
+use crate::ids::PartitionId;
 
 pub(crate) async fn handle(call: Call, request: ListTimestampsRequest) -> ListTimestampsResponse {
     let state = call.state();

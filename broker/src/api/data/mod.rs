@@ -2,15 +2,12 @@
 
 pub(super) mod delete_records;
 pub(super) mod describe_producers;
-mod empty_batches;
 pub(super) mod fetch;
 mod fetch_request;
-mod found;
 mod leader_hint;
 pub(super) mod list_offsets;
 pub(super) mod list_timestamps;
 pub(super) mod offset_for_leader_epoch;
 mod owners;
 pub(super) mod produce;
-mod reader;
 pub(super) mod tend_tier;

@@ -8,12 +8,12 @@ use wire::offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTop
 use wire::{ErrorCode, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::owners::ask_owners;
-use super::reader::refusal;
-use crate::partition::PartitionId;
-use crate::shard::Shard;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::log_reader::refusal;
+use crate::replica_manager::ReplicaManager;
 
 #[derive(Clone, Copy)]
 struct Ask {
@@ -60,10 +60,10 @@ pub(crate) async fn handle(
 }
 
 /// Runs on the owner.
-fn ask_here(shard: &Rc<Shard>, id: PartitionId, ask: Ask) -> Found {
-    let partition = shard.partition(id).map_err(|missing| missing.code())?;
+fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Found {
+    let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
-    match refusal(shard, &partition, ask.current_leader_epoch) {
+    match refusal(replicas, &partition, ask.current_leader_epoch) {
         Some(code) => Err(code),
         None => Ok(partition.log.end_offset_for_epoch(LeaderEpoch(ask.leader_epoch))),
     }

@@ -22,11 +22,12 @@ use wire::visit::produce::Produce;
 use wire::{ErrorCode, ProduceResponse, Str, Uuid};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{Body, number, reject, text};
 use super::leader_hint::Leaders;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
 use crate::net::Reply;
-use crate::partition::{Acks, AppendOutcome, Missing, PartitionId, Refused};
+use crate::partition::{Acks, AppendOutcome, Missing, Refused};
 
 /// Answers name leaders from here on (KIP-951).
 const HINTS_SINCE: i16 = 10;
@@ -184,7 +185,7 @@ fn read(call: &Call, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>),
             if let Some(header) = header
                 && let Some((log, first)) = awaited.overtaken(&header, (name, id, index), target)
             {
-                call.shared().refused(call.shard(), log, first);
+                call.replicas().route_refused(log, first);
             }
             let is_replicated =
                 topic.and_then(|it| it.partition(index)).is_some_and(|it| it.isr.len() > 1);
@@ -208,11 +209,11 @@ fn append(
     acks: i16,
 ) -> oneshot::Receiver<AppendOutcome> {
     let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-    call.shared().append(call.shard(), target, batch, Origin::Client, acks)
+    call.replicas().route_append(target, batch, Origin::Client, acks)
 }
 
 async fn answer(call: Call, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {
-    let _waiting = call.shard().counts().producing.enter();
+    let _waiting = call.replicas().counts().producing.enter();
     let mut responses: Vec<TopicProduceResponse> = Vec::new();
     let mut leaders = Leaders::default();
     let mut failure = None;
@@ -287,7 +288,7 @@ async fn wait(
     tokio::select! {
         biased;
         outcome = told => Some(outcome.unwrap_or(stopping)),
-        () = async { call.shared().world.clock.sleep_until(deadline).await } => None,
+        () = async { call.node().world.clock.sleep_until(deadline).await } => None,
     }
 }
 

@@ -7,9 +7,10 @@ use engine::tier::Tier;
 use wire::{ErrorCode, Str, TendTierRequest, TendTierResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::partition::{PartitionId, PartitionRef};
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::partition::PartitionRef;
 use crate::shard::Shard;
 use crate::tier::{self, Unread, Verified};
 
@@ -43,8 +44,8 @@ pub(crate) async fn handle(call: Call, request: TendTierRequest) -> TendTierResp
         VERIFY => verify(&call, id, request.from_offset).await,
         SWEEP => sweep(&call, id).await,
         SWEEP_DELETED => sweep_deleted(&call).await,
-        TROUBLE => Ok(told(call.shared().tiers.trouble())),
-        CACHE_TROUBLE => Ok(told(call.shared().tiers.cache_trouble())),
+        TROUBLE => Ok(told(call.tiers().trouble())),
+        CACHE_TROUBLE => Ok(told(call.tiers().cache_trouble())),
         other => {
             let why = format!("unknown operation {other}");
             Err(Refused { code: ErrorCode::InvalidRequest, why })
@@ -63,7 +64,7 @@ fn told(trouble: Option<String>) -> TendTierResponse {
 
 async fn verify(call: &Call, id: PartitionId, from: i64) -> Result<TendTierResponse, Refused> {
     let Some(tier) = tier_of(call, id).await? else { return Ok(TendTierResponse::default()) };
-    let Some(verified) = call.shared().tiers.verify(id, tier, from).await? else {
+    let Some(verified) = call.tiers().verify(id, tier, from).await? else {
         return Ok(TendTierResponse::default());
     };
     let Verified { end, bytes, damage } = verified;
@@ -80,7 +81,7 @@ async fn verify(call: &Call, id: PartitionId, from: i64) -> Result<TendTierRespo
 async fn sweep(call: &Call, id: PartitionId) -> Result<TendTierResponse, Refused> {
     let ask = |shard: &Rc<Shard>, partition: &PartitionRef| {
         let is_tiered = tier::is_tiered(&partition.borrow());
-        is_tiered.then(|| tier::sweep_soon(shard, partition))
+        is_tiered.then(|| tier::sweep_soon(&shard.remote_log, partition))
     };
     let Some(told) = led(call, id, ask).await? else { return Ok(removed(0)) };
     match told.await {
@@ -92,10 +93,10 @@ async fn sweep(call: &Call, id: PartitionId) -> Result<TendTierResponse, Refused
 }
 
 async fn sweep_deleted(call: &Call) -> Result<TendTierResponse, Refused> {
-    if !call.shared().leadership().is_me {
+    if !call.node().leadership().is_me {
         return Err(ErrorCode::NotController.into());
     }
-    let count = call.shared().tiers.collect_now(call.shared()).await.map_err(Unread::Bucket)?;
+    let count = call.tiers().collect_now(call.controller()).await.map_err(Unread::Bucket)?;
     Ok(removed(count))
 }
 
@@ -116,11 +117,11 @@ async fn led<T: Send + 'static>(
     work: impl FnOnce(&Rc<Shard>, &PartitionRef) -> T + Send + 'static,
 ) -> Result<T, Refused> {
     let look = move |shard: &Rc<Shard>| {
-        let partition = shard.partition(id).map_err(|missing| missing.code())?;
-        let may_lead = shard.shared.membership.may_lead(shard.now());
+        let partition = shard.replicas.partition(id).map_err(|missing| missing.code())?;
+        let may_lead = shard.replicas.membership.may_lead(shard.replicas.now());
         let leads = may_lead && partition.borrow().is_leader();
         if leads { Ok(work(shard, &partition)) } else { Err(ErrorCode::NotLeaderOrFollower) }
     };
-    let found = call.shared().on_owner(call.shard(), id, look).await;
+    let found = call.shard().on_owner(id, look).await;
     Ok(found.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))?)
 }

@@ -8,9 +8,9 @@ use wire::delete_groups::response::DeletableGroupResult;
 use wire::{DeleteGroupsRequest, DeleteGroupsResponse, ErrorCode, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::ask;
+use crate::errors::KafkaCode;
+use crate::shard::groups::ask;
 
 pub(crate) async fn handle(call: Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());

@@ -9,9 +9,9 @@ use wire::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, Str};
 
 use super::super::cluster::operations;
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::look;
+use crate::errors::KafkaCode;
+use crate::shard::groups::look;
 
 /// A group that does not exist is an error, from here on (KIP-1043); before, it is `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;

@@ -6,9 +6,10 @@ use engine::group::{HeartbeatRequest as Alive, MemberRef};
 use wire::{ErrorCode, HeartbeatRequest, HeartbeatResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::{Unavailable, look};
+use crate::coordinator::Unavailable;
+use crate::errors::KafkaCode;
+use crate::shard::groups::look;
 
 pub(crate) async fn handle(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
     let alive = Alive {

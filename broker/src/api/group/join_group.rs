@@ -10,9 +10,9 @@ use wire::join_group::response::JoinGroupResponseMember;
 use wire::{ErrorCode, JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::ask;
+use crate::errors::KafkaCode;
+use crate::shard::groups::ask;
 
 pub(crate) async fn handle(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {
     let asked = read(&call, &request);
@@ -27,7 +27,7 @@ pub(crate) async fn handle(call: Call, request: JoinGroupRequest) -> JoinGroupRe
 }
 
 fn read(call: &Call, request: &JoinGroupRequest) -> JoinRequest {
-    let dice = &call.shared().world.dice;
+    let dice = &call.node().world.dice;
     let fresh_id =
         u128::from(dice.next_u64("member-id")) << 64 | u128::from(dice.next_u64("member-id"));
     // Version 0 has one timeout for both.
@@ -50,7 +50,7 @@ fn read(call: &Call, request: &JoinGroupRequest) -> JoinRequest {
         require_member_id: call.version >= 4,
         supports_skip_assignment: call.version >= 9,
         fresh_id,
-        room_bytes: call.shared().group_members.free(),
+        room_bytes: call.shard().coordinator.memory.free(),
     }
 }
 

@@ -7,9 +7,9 @@ use wire::leave_group::response::MemberResponse;
 use wire::{ErrorCode, LeaveGroupRequest, LeaveGroupResponse, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::ask;
+use crate::errors::KafkaCode;
+use crate::shard::groups::ask;
 
 /// Many members in one request, from here on.
 const MANY_SINCE: i16 = 3;

@@ -8,25 +8,24 @@ use wire::list_groups::response::ListedGroup;
 use wire::{ErrorCode, ListGroupsRequest, ListGroupsResponse, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
+use crate::errors::KafkaCode;
 use crate::shard::Shard;
 
 /// The one type of group so far.
 const TYPE: &str = "classic";
 
 pub(crate) async fn handle(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
-    let shared = call.shared();
     let (mut groups, mut error_code) = (Vec::new(), 0);
-    for index in 0..shared.shards() {
+    for index in 0..call.shard().router.len() {
         let list = |shard: &Rc<Shard>| {
             let listed = shard.coordinator.look_at_all(Groups::list);
-            listed.map(|listed| (listed, shard.coordinator.has_unreadable(shard)))
+            listed.map(|listed| (listed, shard.coordinator.has_unreadable()))
         };
-        let listed = if index == call.shard().index {
+        let listed = if index == call.replicas().index {
             Some(list(call.shard()))
         } else {
-            shared.shard(index).call(list).await
+            call.shard().router.shard(index).call(list).await
         };
         match listed {
             Some(Ok((listed, is_incomplete))) => {

@@ -7,9 +7,10 @@ use engine::group::{MemberRef, Reply, Request, SyncRequest};
 use wire::{ErrorCode, Str, SyncGroupRequest, SyncGroupResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::{Unavailable, ask};
+use crate::coordinator::Unavailable;
+use crate::errors::KafkaCode;
+use crate::shard::groups::ask;
 
 pub(crate) async fn handle(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
     let refused = |code| SyncGroupResponse { error_code: number(code), ..empty() };

@@ -13,11 +13,12 @@ use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitR
 use wire::{ErrorCode, OffsetCommitRequest, OffsetCommitResponse};
 
 use super::super::context::{Call, topic_by};
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::patience;
-use crate::coordinator::{ask, within};
+use crate::coordinator::within;
+use crate::errors::KafkaCode;
 use crate::metadata::State;
+use crate::shard::groups::ask;
 
 /// Topics are named by their ids, from here on.
 const IDS_SINCE: i16 = 10;
@@ -103,7 +104,7 @@ async fn commit(
         offsets,
     };
     let asked = ask(call.shard(), &request.group_id, Request::Commit(commit));
-    match within(&*call.shared().world.clock, patience(call), asked).await {
+    match within(&*call.node().world.clock, patience(call), asked).await {
         Ok(Reply::Commit(CommitReply { partitions })) => {
             Ok(partitions.into_iter().map(|(_, error)| code(error, call.version)).collect())
         }

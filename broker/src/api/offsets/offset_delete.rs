@@ -8,9 +8,9 @@ use wire::offset_delete::response::{OffsetDeleteResponsePartition, OffsetDeleteR
 use wire::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::ask;
+use crate::errors::KafkaCode;
+use crate::shard::groups::ask;
 
 pub(crate) async fn handle(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let state = call.state();

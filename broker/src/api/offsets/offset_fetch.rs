@@ -17,11 +17,12 @@ use wire::offset_fetch::response::{
 use wire::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse, Str, Uuid};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::patience;
-use crate::coordinator::{Unavailable, look, settle, within};
+use crate::coordinator::{Unavailable, within};
+use crate::errors::KafkaCode;
 use crate::metadata::State;
+use crate::shard::groups::{look, settle};
 
 /// An error of the whole group has a place of its own, from here on.
 const GROUP_ERROR_SINCE: i16 = 2;
@@ -100,7 +101,7 @@ async fn fetch(
     let id: Arc<str> = Arc::from(group);
     if require_stable {
         let settled = settle(call.shard(), &id, &wanted);
-        within(&*call.shared().world.clock, patience(call), settled).await.map_err(code)?;
+        within(&*call.node().world.clock, patience(call), settled).await.map_err(code)?;
     }
     let fetched = look(call.shard(), group, move |groups| groups.fetch_offsets(&id, &wanted)).await;
     let fetched = fetched.map_err(code)?;

@@ -9,10 +9,10 @@ use wire::reset_group_offsets::response::{ResetPartitionResult, ResetTopicResult
 use wire::{ErrorCode, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
-use crate::coordinator::ask;
+use crate::errors::KafkaCode;
 use crate::metadata::State;
+use crate::shard::groups::ask;
 
 /// What a request asks for, or which partitions do not exist.
 enum Read {

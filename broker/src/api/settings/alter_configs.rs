@@ -23,12 +23,12 @@ pub(crate) async fn handle(call: Call, request: AlterConfigsRequest) -> AlterCon
     }
     let resources: Vec<Resource> = asked.iter().map(|one| one.resource.clone()).collect();
     let validate_only = request.validate_only;
-    let decided = call.shared().control.decide(move |c| c.alter_configs(asked, validate_only));
+    let decided = call.controller().control.decide(move |c| c.alter_configs(asked, validate_only));
     match decided.await {
         Ok(results) => {
             if !validate_only {
                 // What is not named goes back to its default, so any request may change the setting.
-                settle(call.shared()).await;
+                settle(call.controller()).await;
             }
             responses.extend(results.iter().map(|(resource, result)| {
                 let refusal = result.as_ref().err().map(resource::refusal);

@@ -45,7 +45,7 @@ fn describe(
     state: &State,
     asked: &DescribeConfigsResource,
 ) -> Result<Vec<Described>, Refusal> {
-    let (node, name) = (call.shared().node, &asked.resource_name);
+    let (node, name) = (call.node().id, &asked.resource_name);
     match asked.resource_type {
         // Neither has anything to show: levels are not set by logger, metrics are not pushed yet.
         BROKER_LOGGER => {

@@ -30,12 +30,14 @@ pub(crate) async fn handle(
     let mut changes = asked.iter().flat_map(|one| &one.changes);
     let changes_min_isr = changes.any(|change| change.key == resource::MIN_ISR);
     let validate_only = request.validate_only;
-    let decided =
-        call.shared().control.decide(move |c| c.incremental_alter_configs(asked, validate_only));
+    let decided = call
+        .controller()
+        .control
+        .decide(move |c| c.incremental_alter_configs(asked, validate_only));
     match decided.await {
         Ok(results) => {
             if changes_min_isr && !validate_only {
-                settle(call.shared()).await;
+                settle(call.controller()).await;
             }
             responses.extend(results.iter().map(|(resource, result)| {
                 let refusal = result.as_ref().err().map(resource::refusal);

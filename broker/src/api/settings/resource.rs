@@ -4,7 +4,7 @@ use engine::BrokerId;
 use engine::metadata::{AlterConfigsError, Resource};
 use wire::ErrorCode;
 
-use super::super::errors::KafkaCode;
+use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
 
 /// Kafka's codes of resources that have no settings here.

@@ -7,9 +7,9 @@ use wire::alter_partition_reassignments::response::{
 use wire::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
 use super::by_topic::by_topic;
+use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
     call: Call,
@@ -18,7 +18,7 @@ pub(crate) async fn handle(
     let asked: Vec<Reassignment> = read(&request);
     let allow_replication_factor_change = request.allow_replication_factor_change;
     let decided = call
-        .shared()
+        .controller()
         .control
         .decide(move |c| c.alter_reassignments(asked, allow_replication_factor_change));
     let empty = AlterPartitionReassignmentsResponse {

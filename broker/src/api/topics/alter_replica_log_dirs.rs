@@ -14,16 +14,18 @@ pub(crate) async fn handle(
     call: Call,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let (state, shared, mut results) = (call.state(), call.shared(), Vec::new());
+    let (state, mut results) = (call.state(), Vec::new());
     for dir in request.dirs {
-        let exists = Path::new(&*dir.path) == shared.log_dir.path();
+        let exists = Path::new(&*dir.path) == call.logs().log_dir.path();
         for topic in dir.topics {
             let known = state.image.topic(&topic.name);
             let partitions = topic.partitions.iter().map(|&partition_index| {
                 let code = match known.and_then(|topic| topic.partition(partition_index)) {
                     _ if !exists => ErrorCode::LogDirNotFound,
                     None => ErrorCode::UnknownTopicOrPartition,
-                    Some(partition) if partition.replicas.contains(&shared.node) => ErrorCode::None,
+                    Some(partition) if partition.replicas.contains(&call.node().id) => {
+                        ErrorCode::None
+                    }
                     Some(_) => ErrorCode::ReplicaNotAvailable,
                 };
                 AlterReplicaLogDirPartitionResult {

@@ -27,7 +27,7 @@ pub(in crate::api) async fn create(
         timeout_ms: i32::try_from(TIMEOUT.as_millis()).expect("it is seconds"),
         ..Default::default()
     };
-    let answer = match call.shard().link.ask(request, TIMEOUT).await {
+    let answer = match call.shard().channel.ask(request, TIMEOUT).await {
         Ok(answer) => answer,
         Err(error) => {
             // The client asks again: it was told that they do not exist.

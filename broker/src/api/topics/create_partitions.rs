@@ -6,8 +6,8 @@ use wire::create_partitions::response::CreatePartitionsTopicResult;
 use wire::{CreatePartitionsRequest, CreatePartitionsResponse, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
+use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
     call: Call,
@@ -15,7 +15,8 @@ pub(crate) async fn handle(
 ) -> CreatePartitionsResponse {
     let asked: Vec<NewPartitions> = request.topics.iter().map(read).collect();
     let validate_only = request.validate_only;
-    let decided = call.shared().control.decide(move |c| c.create_partitions(asked, validate_only));
+    let decided =
+        call.controller().control.decide(move |c| c.create_partitions(asked, validate_only));
     let results = match decided.await {
         Ok(results) => {
             let results = results.into_iter();

@@ -9,8 +9,8 @@ use wire::delete_topics::response::DeletableTopicResult;
 use wire::{DeleteTopicsRequest, DeleteTopicsResponse, ErrorCode, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
+use crate::errors::KafkaCode;
 
 /// Topics are named by name or id, from here on.
 const IDS_SINCE: i16 = 6;
@@ -33,7 +33,7 @@ pub(crate) async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTo
             Err(why) => responses.push(refuse(topic, ErrorCode::InvalidRequest, why)),
         }
     }
-    match call.shared().control.decide(move |c| c.delete_topics(refs)).await {
+    match call.controller().control.decide(move |c| c.delete_topics(refs)).await {
         Ok(deleted) => {
             let gone: Vec<_> = deleted.iter().filter(|topic| topic.result.is_ok()).collect();
             let (client, client_id) = (call.context.peer.ip(), call.client_id.as_deref());
@@ -43,7 +43,7 @@ pub(crate) async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTo
             let ids: Vec<TopicId> = gone.iter().map(|topic| topic.id).collect();
             let asked = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
             // A client that creates the topic again at once finds its folders free.
-            call.shared().folders_released(&ids, asked.min(RELEASE_TIME_MAX)).await;
+            call.logs().folders_released(&ids, asked.min(RELEASE_TIME_MAX)).await;
             responses.extend(deleted.into_iter().map(describe));
         }
         Err(error) => {

@@ -12,16 +12,17 @@ use wire::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use world::tasks::{Pool, blocking};
 
 use super::super::context::Call;
+use crate::controller::LocalSizes;
+use crate::ids::PartitionId;
 use crate::metadata::State;
-use crate::partition::PartitionId;
 
 pub(crate) async fn handle(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let state = call.state();
-    let sizes = call.shared().partition_sizes().await;
+    let sizes = call.replicas().router.partition_sizes().await;
     let wanted = request.topics.as_deref().map(wanted);
     let (total_bytes, usable_bytes) = space(&call).await;
     let result = DescribeLogDirsResult {
-        log_dir: Str::from(&*call.shared().log_dir.path().to_string_lossy()),
+        log_dir: Str::from(&*call.logs().log_dir.path().to_string_lossy()),
         topics: describe(&call, &state, &sizes, wanted.as_ref()),
         total_bytes,
         usable_bytes,
@@ -45,9 +46,8 @@ fn wanted(topics: &[DescribableLogDirTopic]) -> Wanted<'_> {
 
 /// Size of the volume and what is left of it; -1 if the system does not tell.
 async fn space(call: &Call) -> (i64, i64) {
-    let (disk, path) =
-        (Arc::clone(&call.shared().world.disk), call.shared().log_dir.path().to_owned());
-    let tasks = Arc::clone(&call.shared().world.tasks);
+    let (disk, path) = (Arc::clone(&call.node().world.disk), call.logs().log_dir.path().to_owned());
+    let tasks = Arc::clone(&call.node().world.tasks);
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     match blocking(&*tasks, Pool::Files, move || disk.space(&path)).await {
         Ok(space) => (bytes(space.total), bytes(space.available)),
@@ -68,7 +68,7 @@ fn describe(
     let mut topics = Vec::new();
     for topic in state.image.topics() {
         let held = (0..).zip(&topic.partitions).filter(|(index, partition)| {
-            partition.replicas.contains(&call.shared().node)
+            partition.replicas.contains(&call.node().id)
                 && wanted.is_none_or(|wanted| wanted.contains(&(&*topic.name, *index)))
         });
         let partitions: Vec<DescribeLogDirsPartition> = held

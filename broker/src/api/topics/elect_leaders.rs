@@ -5,9 +5,9 @@ use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
 use wire::{ElectLeadersRequest, ElectLeadersResponse, ErrorCode, Str};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::number;
 use super::by_topic::by_topic;
+use crate::errors::KafkaCode;
 
 /// Before, only the partitions tell what failed.
 const ERROR_SINCE: i16 = 1;
@@ -61,7 +61,7 @@ async fn elect(
             return Err((ErrorCode::InvalidRequest, why));
         }
     };
-    let decided = call.shared().control.decide(move |c| c.elect_leaders(election, asked)).await;
+    let decided = call.controller().control.decide(move |c| c.elect_leaders(election, asked)).await;
     decided.map_err(|error| (error.code(), error.to_string()))
 }
 

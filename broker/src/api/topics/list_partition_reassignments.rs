@@ -9,9 +9,9 @@ use wire::list_partition_reassignments::response::{
 use wire::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use super::super::context::Call;
-use super::super::errors::KafkaCode;
 use super::super::{number, text};
 use super::by_topic::by_topic;
+use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
     call: Call,
@@ -19,7 +19,7 @@ pub(crate) async fn handle(
 ) -> ListPartitionReassignmentsResponse {
     let empty = ListPartitionReassignmentsResponse { error_message: None, ..Default::default() };
     // Asked of the controller, so that what was begun before is among it.
-    let listed = call.shared().control.decide(move |controller| {
+    let listed = call.controller().control.decide(move |controller| {
         let reply = list(controller.image, request.topics.as_deref());
         Decision { records: Vec::new(), reply }
     });

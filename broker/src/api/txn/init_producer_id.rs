@@ -13,7 +13,8 @@ pub(crate) async fn handle(call: Call, request: InitProducerIdRequest) -> InitPr
         Ok(()) => {}
         Err(code) => return refused(code),
     }
-    match call.shared().next_producer_id(&call.shard().link).await {
+    let ids = &call.context.apis.producer_ids;
+    match ids.next_producer_id(&call.shard().channel, &call.replicas().membership).await {
         Ok(producer_id) => {
             InitProducerIdResponse { producer_id, producer_epoch: 0, ..Default::default() }
         }

@@ -1,0 +1,11 @@
+//! What operators of a cluster ask of it. All of it is Klamm's own.
+
+pub(super) mod balance_cluster;
+pub(super) mod cordon_broker;
+pub(in crate::api) mod describe_brokers;
+pub(super) mod disruption_lease;
+pub(super) mod drain_broker;
+pub(super) mod forget_broker;
+pub(super) mod restart_check;
+pub(super) mod validate_config;
+pub(super) mod watch_metadata;

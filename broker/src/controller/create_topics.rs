@@ -1,0 +1,93 @@
+//! Creates topics on the active controller, for clients and for automatic creation.
+
+use config::Described;
+use engine::metadata::{Assignment, CreateTopicError, CreatedTopic, NewTopic};
+use wire::create_topics::request::CreatableTopic;
+use wire::create_topics::response::{CreatableTopicConfigs, CreatableTopicResult};
+use wire::{CreateTopicsRequest, CreateTopicsResponse, Str};
+
+use super::ActiveController;
+use crate::errors::KafkaCode;
+use crate::node::Node;
+
+/// Has the controller, which is here, create topics.
+pub(crate) async fn create(
+    active: &ActiveController,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let asked: Vec<NewTopic> =
+        request.topics.iter().map(|topic| read(topic, random_topic_id(&active.node))).collect();
+    let validate_only = request.validate_only;
+    let ignores_case = active.ignores_case;
+    let decided =
+        active.control.decide(move |c| c.create_topics_on(asked, validate_only, ignores_case));
+    let topics = match decided.await {
+        Ok(results) => results.into_iter().map(|(name, result)| describe(name, result)).collect(),
+        Err(error) => {
+            let refuse = |topic: &CreatableTopic| CreatableTopicResult {
+                error_code: error.code().number(),
+                error_message: Some(Str::from(error.to_string())),
+                ..empty(topic.name.clone())
+            };
+            request.topics.iter().map(refuse).collect()
+        }
+    };
+    CreateTopicsResponse { topics, ..Default::default() }
+}
+
+fn read(topic: &CreatableTopic, dice: [u64; 2]) -> NewTopic {
+    let assignments = topic
+        .assignments
+        .iter()
+        .map(|one| Assignment { partition: one.partition_index, brokers: one.broker_ids.clone() });
+    let configs = topic.configs.iter();
+    NewTopic {
+        name: topic.name.to_string(),
+        partitions: topic.num_partitions,
+        replication_factor: topic.replication_factor,
+        assignments: assignments.collect(),
+        configs: configs
+            .map(|one| (one.name.to_string(), one.value.as_ref().map(ToString::to_string)))
+            .collect(),
+        dice,
+    }
+}
+
+fn empty(name: Str) -> CreatableTopicResult {
+    CreatableTopicResult { name, error_message: None, ..Default::default() }
+}
+
+fn describe(name: String, result: Result<CreatedTopic, CreateTopicError>) -> CreatableTopicResult {
+    let empty = empty(Str::from(name));
+    match result {
+        Ok(created) => CreatableTopicResult {
+            topic_id: created.id,
+            num_partitions: created.partitions,
+            replication_factor: created.replication_factor,
+            configs: Some(created.configs.into_iter().map(describe_config).collect()),
+            ..empty
+        },
+        Err(error) => CreatableTopicResult {
+            error_code: error.code().number(),
+            error_message: Some(Str::from(error.to_string())),
+            ..empty
+        },
+    }
+}
+
+fn describe_config(config: Described) -> CreatableTopicConfigs {
+    CreatableTopicConfigs {
+        name: Str::from_static(config.key),
+        value: config.value.map(Str::from),
+        read_only: config.read_only,
+        config_source: config.source.code(),
+        is_sensitive: config.sensitive,
+        ..Default::default()
+    }
+}
+
+/// Two random numbers for a new topic's id.
+fn random_topic_id(node: &Node) -> [u64; 2] {
+    let dice = &node.world.dice;
+    [dice.next_u64("topic-id"), dice.next_u64("topic-id")]
+}

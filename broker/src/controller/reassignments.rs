@@ -1,0 +1,55 @@
+//! Advances broker drains and adds missing replicas to internal topics after each metadata change. See
+//! [`Controller::carry_on_drains`] and [`Controller::complete_internal_topics`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::metadata::internal_topics_lack_replicas;
+
+use super::ActiveController;
+use crate::metadata::{CommitError, State};
+
+#[cfg(doc)]
+use engine::metadata::Controller;
+
+/// Pause between two steps, in which changes gather.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Goes on for ever.
+pub(crate) async fn carry_on_moves(active: Arc<ActiveController>) {
+    let (mut leaderships, mut states) = (active.node.leaderships(), active.node.states());
+    loop {
+        let is_active = leaderships.borrow_and_update().is_me;
+        let state = Arc::clone(&states.borrow_and_update());
+        if is_active && is_due(&state) {
+            let moved = step(&active, &state).await;
+            active.node.world.clock.sleep(PAUSE).await;
+            if let Err(error) = moved {
+                tracing::debug!(%error, "reassignments are waiting for the metadata quorum");
+                continue;
+            }
+        }
+        tokio::select! {
+            biased;
+            changed = leaderships.changed() => if changed.is_err() { return },
+            changed = states.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+fn is_due(state: &State) -> bool {
+    state.image.drains().next().is_some()
+        || internal_topics_lack_replicas(&state.image, &state.settings.broker)
+}
+
+async fn step(active: &ActiveController, state: &State) -> Result<(), CommitError> {
+    let moves_max = state.settings.broker.drain_partitions_max;
+    let moves_max = usize::try_from(moves_max).expect("the setting is at least 1");
+    active.control.decide(move |c| c.carry_on_drains(moves_max)).await?;
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method alone is not general enough over the controller's lifetime"
+    )]
+    let completed = active.control.decide(|c| c.complete_internal_topics()).await;
+    completed
+}

@@ -1,0 +1,32 @@
+//! Reports which quorum voters are caught up, for restart checks and the disruption lease.
+
+use std::sync::Arc;
+
+use engine::BrokerId;
+use engine::metadata::Voter;
+
+use super::ActiveController;
+use crate::quorum::VoterProgress;
+
+/// How many entries of the metadata log may be on their way to a voter that is there.
+const UNDER_WAY: u64 = 100;
+
+/// The voters of the quorum, and those that the settings name beside; nobody once this node takes part no
+/// more.
+pub(crate) async fn voters(active: &Arc<ActiveController>) -> Vec<Voter> {
+    let Some(progress) = active.quorum.progress().await else { return Vec::new() };
+    let needed = progress.high_watermark.saturating_sub(UNDER_WAY);
+    let voter = |VoterProgress { id, directory, log_end, .. }| {
+        let is_current = log_end.is_some_and(|end| end >= needed);
+        Voter { id, directory, is_member: true, is_current }
+    };
+    let mut voters: Vec<Voter> = progress.voters.into_iter().map(voter).collect();
+    for named in &active.node.state().settings.broker.controller_quorum_voters {
+        let id = BrokerId(named.id);
+        if !voters.iter().any(|voter| voter.id == id) {
+            let directory = wire::Uuid::ZERO;
+            voters.push(Voter { id, directory, is_member: false, is_current: false });
+        }
+    }
+    voters
+}

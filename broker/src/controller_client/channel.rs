@@ -1,0 +1,104 @@
+//! Sends requests to the active controller. A channel and its connection stay on one thread.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::connection::Connection;
+use engine::BrokerId;
+use wire::Request;
+use world::watch;
+
+use crate::controller::{ActiveController, Ask};
+use crate::peer::Purpose;
+use crate::quorum::Leadership;
+
+/// Why there is no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AskError {
+    /// An election is under way, or there is no majority.
+    #[error("no active controller is known")]
+    NoController,
+    #[error(transparent)]
+    Client(#[from] client::Error),
+}
+
+/// The way to the active controller.
+pub(crate) struct ControllerChannel {
+    local: Arc<ActiveController>,
+    open: RefCell<Option<(BrokerId, Connection)>>,
+}
+
+impl ControllerChannel {
+    pub(crate) fn new(local: &Arc<ActiveController>) -> Self {
+        Self { local: Arc::clone(local), open: RefCell::default() }
+    }
+
+    /// Asks the active controller, once. An error code in the answer is the caller's to read: it may
+    /// have ceased to be the controller meanwhile.
+    pub(crate) async fn ask<R: Ask>(
+        &self,
+        request: R,
+        timeout: Duration,
+    ) -> Result<R::Response, AskError> {
+        if self.local.node.leadership().is_me {
+            return Ok(request.answer(&self.local).await);
+        }
+        self.ask_there(&request, timeout).await
+    }
+
+    /// Asks the active controller what only a connection can carry.
+    pub(crate) async fn pass_on<R: Request>(
+        &self,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, AskError> {
+        self.ask_there(request, timeout).await
+    }
+
+    async fn ask_there<R: Request>(
+        &self,
+
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, AskError> {
+        let mut leaderships = self.local.node.leaderships();
+        let leader = leaderships.borrow_and_update().leader.ok_or(AskError::NoController)?;
+        // What brokers ask each other is advertised to nobody.
+        let newest = *R::API_KEY.versions().end();
+        let answer =
+            async { Ok(self.connection(leader).await?.ask_at(request, newest, timeout).await?) };
+        // One that is cut off may never answer: once there is another, nobody waits for it.
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            () = another(&mut leaderships, leader) => {
+                self.open.borrow_mut().take();
+                Err(AskError::NoController)
+            }
+        }
+    }
+
+    /// A connection to the active controller, which is another node.
+    async fn connection(&self, leader: BrokerId) -> Result<Connection, AskError> {
+        if let Some((to, connection)) = &*self.open.borrow()
+            && *to == leader
+            && !connection.is_closed()
+        {
+            return Ok(connection.clone());
+        }
+        let (host, port) = self.local.node.address_of(leader).ok_or(AskError::NoController)?;
+        let connection = self.local.node.peers.connect(&host, port, Purpose::Controller).await?;
+        *self.open.borrow_mut() = Some((leader, connection.clone()));
+        Ok(connection)
+    }
+}
+
+/// Completes when somebody else than `leader` leads, or nobody.
+async fn another(leaderships: &mut watch::Receiver<Leadership>, leader: BrokerId) {
+    while leaderships.borrow_and_update().leader == Some(leader) {
+        if leaderships.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The broker's side of the controller protocol: registration, heartbeats, controlled shutdown and producer ids.
+
+mod broker_lifecycle;
+mod channel;
+mod controlled_shutdown;
+mod producer_ids;
+
+pub(crate) use broker_lifecycle::{BrokerLifecycle, RegistrationInfo, join, stay};
+pub(crate) use channel::{AskError, ControllerChannel};
+pub(crate) use controlled_shutdown::{behind, give_lease_back, wait_until_safe};
+pub(crate) use producer_ids::ProducerIdManager;

@@ -1,0 +1,69 @@
+//! Hands out producer ids from blocks that the controller allocates.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use wire::AllocateProducerIdsRequest;
+
+use super::{AskError, BrokerLifecycle, ControllerChannel};
+
+/// Producer ids that this broker may still give away.
+#[derive(Clone, Copy, Debug, Default)]
+struct ProducerIds {
+    next: i64,
+    left: i64,
+}
+
+/// Why no producer id can be given now.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoProducerId {
+    #[error(transparent)]
+    Unasked(#[from] AskError),
+    #[error("the controller returned error {0}")]
+    Refused(i16),
+}
+
+/// The broker's current block of producer ids.
+#[derive(Default)]
+pub(crate) struct ProducerIdManager {
+    producer_ids: Mutex<ProducerIds>,
+}
+
+impl ProducerIdManager {
+    /// A producer id that nobody had before (KIP-98), from a block that the controller gave.
+    pub(crate) async fn next_producer_id(
+        &self,
+        channel: &ControllerChannel,
+        membership: &BrokerLifecycle,
+    ) -> Result<i64, NoProducerId> {
+        const TIMEOUT: Duration = Duration::from_secs(5);
+        loop {
+            if let Some(id) = self.take_producer_id() {
+                return Ok(id);
+            }
+            let request = AllocateProducerIdsRequest {
+                broker_id: membership.node.id.0,
+                broker_epoch: membership.epoch(),
+                ..Default::default()
+            };
+            let block = channel.ask(request, TIMEOUT).await?;
+            if block.error_code != 0 {
+                return Err(NoProducerId::Refused(block.error_code));
+            }
+            let mut ids = self.producer_ids.lock().expect("no panic while it is held");
+            // Two askers may have asked at once: the later block wins, ids of the other are skipped.
+            *ids =
+                ProducerIds { next: block.producer_id_start, left: block.producer_id_len.into() };
+        }
+    }
+
+    fn take_producer_id(&self) -> Option<i64> {
+        let mut ids = self.producer_ids.lock().expect("no panic while it is held");
+        if ids.left == 0 {
+            return None;
+        }
+        let id = ids.next;
+        *ids = ProducerIds { next: id + 1, left: ids.left - 1 };
+        Some(id)
+    }
+}

@@ -1,0 +1,242 @@
+//! Maps errors of other crates to Kafka error codes, without wildcard arms. The broker's own error types
+//! implement [`KafkaCode`] next to their definitions.
+
+use engine::group::GroupError;
+use engine::log::{AdmitError, SequenceError};
+use engine::metadata::{
+    AcquireLeaseError, AlterConfigsError, AlterPartitionError, CommitTierError,
+    CreatePartitionsError, CreateTopicError, DeleteTopicError, DrainBrokerError, ElectLeaderError,
+    FeatureProblem, ForgetBrokerError, LevelTooLow, ReassignError, UnknownBroker,
+    UnregisterBrokerError, UpdateFeaturesError,
+};
+use storage::{AppendError, ReadError};
+use wire::ErrorCode;
+use wire::record::{BatchError, CompressError};
+
+/// The code by which a client is told of this failure.
+pub(crate) trait KafkaCode {
+    fn code(&self) -> ErrorCode;
+}
+
+impl KafkaCode for AppendError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Refused(error) => error.code(),
+            Self::Sequence(error) => error.code(),
+            Self::NotContiguous { .. }
+            | Self::EpochWentBack { .. }
+            | Self::DiskFull { .. }
+            | Self::Failed(_) => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl KafkaCode for AdmitError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            // A client that hears it splits the batch.
+            Self::Packed(CompressError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
+            // Clients retry CORRUPT_MESSAGE, which helps only if the bytes were damaged in transit.
+            Self::Damaged(BatchError::Cut { .. }) | Self::Packed(_) | Self::Magic(_) => {
+                ErrorCode::InvalidRecord
+            }
+            Self::Damaged(_) => ErrorCode::CorruptMessage,
+            Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
+            Self::ExceedsSegment { .. } => ErrorCode::RecordListTooLarge,
+            Self::InvalidRecord { .. } | Self::Records(_) => ErrorCode::InvalidRecord,
+            Self::InvalidTimestamp { .. } => ErrorCode::InvalidTimestamp,
+        }
+    }
+}
+
+impl KafkaCode for SequenceError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            Self::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            Self::StaleCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
+        }
+    }
+}
+
+impl KafkaCode for ReadError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            // The segment went away between look-up and read: the client asks again.
+            Self::Gone(_) | Self::WouldBlock => ErrorCode::NotLeaderOrFollower,
+            // Told to whoever reads, where a storage error is tried again in silence.
+            Self::Corrupt { .. } => ErrorCode::CorruptMessage,
+            Self::Io { .. } => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl KafkaCode for GroupError {
+    fn code(&self) -> ErrorCode {
+        // The engine's enum carries Kafka's numbers.
+        ErrorCode::from_number(*self as i16).unwrap_or(ErrorCode::UnknownServerError)
+    }
+}
+
+impl KafkaCode for CreateTopicError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Duplicate | Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::Name(_) => ErrorCode::InvalidTopic,
+            Self::Exists { .. } => ErrorCode::TopicAlreadyExists,
+            Self::Partitions { .. } => ErrorCode::InvalidPartitions,
+            Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
+            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
+            Self::NullConfig { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
+        }
+    }
+}
+
+impl KafkaCode for DeleteTopicError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownName => ErrorCode::UnknownTopicOrPartition,
+            Self::UnknownId => ErrorCode::UnknownTopicId,
+            Self::Duplicate => ErrorCode::InvalidRequest,
+            Self::Disabled => ErrorCode::TopicDeletionDisabled,
+        }
+    }
+}
+
+impl KafkaCode for CreatePartitionsError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Duplicate => ErrorCode::InvalidRequest,
+            Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
+            Self::Internal | Self::NotMore { .. } => ErrorCode::InvalidPartitions,
+            Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
+            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
+        }
+    }
+}
+
+impl KafkaCode for ElectLeaderError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotNeeded => ErrorCode::ElectionNotNeeded,
+            Self::PreferredNotAvailable { .. } => ErrorCode::PreferredLeaderNotAvailable,
+            Self::NoneAvailable => ErrorCode::EligibleLeadersNotAvailable,
+        }
+    }
+}
+
+impl KafkaCode for ReassignError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::Duplicate => ErrorCode::InvalidRequest,
+            Self::NotInProgress => ErrorCode::NoReassignmentInProgress,
+            Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
+        }
+    }
+}
+
+impl KafkaCode for UnknownBroker {
+    fn code(&self) -> ErrorCode {
+        ErrorCode::BrokerIdNotRegistered
+    }
+}
+
+impl KafkaCode for LevelTooLow {
+    fn code(&self) -> ErrorCode {
+        ErrorCode::UnsupportedVersion
+    }
+}
+
+impl KafkaCode for DrainBrokerError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unknown(unknown) => unknown.code(),
+            Self::LevelTooLow(too_low) => too_low.code(),
+        }
+    }
+}
+
+impl KafkaCode for AlterConfigsError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::DuplicateResource | Self::DuplicateKey { .. } | Self::NullValue { .. } => {
+                ErrorCode::InvalidRequest
+            }
+            Self::Config(config::ConfigError::ReadOnly { .. }) => ErrorCode::InvalidRequest,
+            Self::NotAList { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
+            Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
+            Self::UnknownBroker { .. } => ErrorCode::BrokerIdNotRegistered,
+        }
+    }
+}
+
+impl KafkaCode for ForgetBrokerError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unregister(UnregisterBrokerError::Unknown(unknown)) => unknown.code(),
+            Self::Unregister(UnregisterBrokerError::Running { .. })
+            | Self::HoldsReplicas { .. } => ErrorCode::InvalidRequest,
+        }
+    }
+}
+
+impl KafkaCode for UpdateFeaturesError {
+    fn code(&self) -> ErrorCode {
+        match self.why {
+            FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
+            FeatureProblem::Unknown
+            | FeatureProblem::Controller(_)
+            | FeatureProblem::Broker { .. }
+            | FeatureProblem::Downgrade(_)
+            | FeatureProblem::Upgrade(_)
+            | FeatureProblem::Tiered(_)
+            | FeatureProblem::Lost(_) => ErrorCode::InvalidUpdateVersion,
+        }
+    }
+}
+
+impl KafkaCode for AlterPartitionError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::UnknownTopicId => ErrorCode::UnknownTopicId,
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotController => ErrorCode::NotController,
+            Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
+            Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
+            Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::IneligibleReplica { .. } => ErrorCode::IneligibleReplica,
+            Self::NewLeaderElected => ErrorCode::NewLeaderElected,
+        }
+    }
+}
+
+impl KafkaCode for AcquireLeaseError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Held(_) | Self::Unsafe { .. } => ErrorCode::PolicyViolation,
+            Self::UnknownBroker(unknown) => unknown.code(),
+            Self::Request(_) => ErrorCode::InvalidRequest,
+        }
+    }
+}
+
+impl KafkaCode for CommitTierError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::LevelTooLow(error) => error.code(),
+            Self::UnknownBroker(_) => ErrorCode::StaleBrokerEpoch,
+            Self::UnknownTopicId => ErrorCode::UnknownTopicId,
+            Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::NotController => ErrorCode::NotController,
+            Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
+            Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
+            Self::Request(_) => ErrorCode::InvalidRequest,
+        }
+    }
+}

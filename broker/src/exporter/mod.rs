@@ -1,0 +1,54 @@
+//! Serves `/metrics` from the counters and the current state of the other components.
+//!
+//! Each metric is a row in `rows`. Topic and group labels are bounded; the excess is reported under one label.
+
+mod group_lag;
+mod lag_refresh_schedule;
+mod partition_stats;
+mod rows;
+mod scrape;
+
+use std::sync::Arc;
+
+use exposition::{Chapter, Program};
+
+use crate::controller::ActiveController;
+use crate::log_manager::LogManager;
+use crate::memory::{Allowance, Governor};
+use crate::metrics::Metrics;
+use crate::net::ConnectionQuotas;
+use crate::node::Node;
+use crate::readiness::Readiness;
+use crate::replica_manager::Throttles;
+use crate::router::Router;
+use crate::shard::Shard;
+use crate::tier::Tiers;
+
+pub(crate) use self::group_lag::{Groups, follow_groups};
+pub(crate) use self::scrape::tell;
+
+/// The components that a scrape reads.
+pub(crate) struct Exporter {
+    pub(crate) node: Arc<Node>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) controller: Arc<ActiveController>,
+    pub(crate) logs: Arc<LogManager>,
+    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) throttles: Arc<Throttles>,
+    pub(crate) connections: Arc<ConnectionQuotas>,
+    pub(crate) readiness: Arc<Readiness>,
+    pub(crate) shards: Router<Shard>,
+    pub(crate) governor: Governor,
+    pub(crate) fetch_memory: Allowance,
+    pub(crate) group_memory: Allowance,
+    pub(crate) groups: Groups,
+}
+
+/// All that a broker tells at `/metrics`, for the reference.
+pub fn metrics() -> Program {
+    Program {
+        name: "Broker",
+        about: rows::ABOUT,
+        chapters: rows::SECTIONS.iter().map(Chapter::from).collect(),
+    }
+}

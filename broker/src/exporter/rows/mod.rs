@@ -1,0 +1,49 @@
+//! The table of metrics, by subject.
+
+/// Declares the rows of a subject (`exposition::rows`), which are read from a [`Seen`].
+macro_rules! metrics {
+    ($($rows:tt)*) => {
+        pub(super) const ROWS: &[exposition::Row<crate::exporter::scrape::Scrape>] =
+            exposition::rows! { crate::exporter::scrape::Scrape; $($rows)* };
+    };
+}
+
+mod bucket;
+mod cluster;
+mod groups;
+mod process;
+mod replication;
+mod requests;
+mod storage;
+mod topics;
+
+use exposition::Section;
+
+use super::scrape::Scrape;
+
+/// What the reference says of all of them.
+pub(super) const ABOUT: &str = "\
+Every broker and controller serves its own metrics on `klamm.http.listener`. Metrics reported only
+by the active controller describe the whole cluster; aggregate all others across nodes. Counters
+reset to 0 on restart.
+
+Label cardinality is bounded: up to `klamm.metrics.topics.max` topics and `klamm.metrics.groups.max`
+groups get their own series, and the rest are combined as `(others)`. No metric has a partition
+label.";
+
+/// All that a broker tells.
+pub(super) const SECTIONS: &[Section<Scrape>] = &[
+    Section { title: "Requests and connections", rows: requests::ROWS },
+    Section { title: "Topics", rows: topics::ROWS },
+    Section { title: "Replication", rows: replication::ROWS },
+    Section { title: "Cluster", rows: cluster::ROWS },
+    Section { title: "Consumer groups", rows: groups::ROWS },
+    Section { title: "Storage", rows: storage::ROWS },
+    Section { title: "Bucket", rows: bucket::ROWS },
+    Section { title: "Process", rows: process::ROWS },
+];
+
+/// Milliseconds, as Prometheus wants times.
+fn seconds(ms: i64) -> f64 {
+    ms as f64 / 1000.0
+}

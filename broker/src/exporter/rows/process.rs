@@ -1,0 +1,47 @@
+//! The process itself.
+
+use super::seconds;
+
+metrics! {
+    /// Always 1. The label is the running version.
+    Gauge build_info(version) = |_, to| to.of(&[env!("CARGO_PKG_VERSION")], 1u64);
+
+    /// Always 1. The labels identify the broker; `rack` is empty if not set.
+    Gauge broker_info(cluster_id, broker, rack) = |seen, to| {
+        let rack = seen.state.settings.broker.broker_rack.as_deref().unwrap_or_default();
+        to.of(&[&seen.exporter.node.cluster_id, &seen.exporter.node.id.to_string(), rack], 1u64);
+    };
+
+    /// Unix time at which the process started.
+    Gauge process_start_time_seconds() = |seen, to| {
+        to.value(seconds(seen.exporter.metrics.started_ms));
+    };
+
+    /// Resident memory of the process.
+    Gauge process_resident_memory_bytes() = |seen, to| {
+        if let Some(usage) = &seen.usage {
+            to.value(usage.resident_bytes);
+        }
+    };
+
+    /// CPU time used by the process.
+    Counter process_cpu_seconds_total() = |seen, to| {
+        if let Some(usage) = &seen.usage {
+            to.value(usage.cpu.as_secs_f64());
+        }
+    };
+
+    /// Open file descriptors.
+    Gauge process_open_fds() = |seen, to| {
+        if let Some(usage) = &seen.usage {
+            to.value(usage.open_files);
+        }
+    };
+
+    /// Maximum number of open file descriptors.
+    Gauge process_max_fds() = |seen, to| {
+        if let Some(usage) = &seen.usage {
+            to.value(usage.open_files_max);
+        }
+    };
+}

@@ -1,0 +1,112 @@
+//! Collects the values for one scrape.
+
+use std::sync::Arc;
+
+use engine::Now;
+use engine::metadata::PartitionHealth;
+use tokio::sync::{mpsc, oneshot};
+use world::disk::Space;
+use world::tasks::{Pool, Usage, blocking};
+
+use super::Exporter;
+use super::group_lag::GroupLag;
+use super::partition_stats::{Logs, PartitionStats};
+use super::rows::SECTIONS;
+use crate::metadata::State;
+use crate::metrics::{Metrics, OTHERS};
+use crate::quorum::Progress;
+
+/// What there is to tell at one moment.
+pub(super) struct Scrape {
+    /// For what can be read at any time.
+    pub(super) exporter: Arc<Exporter>,
+    pub(super) state: Arc<State>,
+    pub(super) now: Now,
+    pub(super) is_ready: bool,
+    pub(super) is_controller: bool,
+    pub(super) health: PartitionHealth,
+    pub(super) quorum: Option<Progress>,
+    pub(super) logs: PartitionStats,
+    pub(super) topics: Vec<Topic>,
+    pub(super) groups: Option<Arc<GroupLag>>,
+    pub(super) space: Option<Space>,
+    pub(super) usage: Option<Usage>,
+}
+
+/// A topic, or all that have no labels of their own.
+pub(super) struct Topic {
+    pub(super) name: Arc<str>,
+    pub(super) received_bytes: u64,
+    pub(super) received_records: u64,
+    pub(super) sent_bytes: u64,
+    pub(super) sent_records: u64,
+    /// Of what is led here.
+    pub(super) logs: Logs,
+}
+
+/// Says what `/metrics` is to say to each who asks, one after the other: there is memory for one page at a time.
+pub(crate) async fn tell(
+    exporter: Arc<Exporter>,
+    mut askers: mpsc::Receiver<oneshot::Sender<String>>,
+) {
+    while let Some(asker) = askers.recv().await {
+        let seen = Scrape::gather(&exporter).await;
+        // Who asked may have left.
+        let _ = asker.send(exposition::page(SECTIONS, &seen));
+    }
+}
+
+impl Scrape {
+    async fn gather(exporter: &Arc<Exporter>) -> Self {
+        let mut logs = PartitionStats::default();
+        for index in 0..exporter.shards.len() {
+            // A shard that has ended has no partitions.
+            let here = exporter
+                .shards
+                .shard(index)
+                .call(|shard| PartitionStats::of(&shard.replicas))
+                .await;
+            logs.add(here.unwrap_or_default());
+        }
+        let (disk, tasks) =
+            (Arc::clone(&exporter.node.world.disk), Arc::clone(&exporter.node.world.tasks));
+        let log_dir = exporter.logs.log_dir.path().to_owned();
+        let look = move || (disk.space(&log_dir).ok(), tasks.usage());
+        let (space, usage) = blocking(&*exporter.node.world.tasks, Pool::Read, look).await;
+        let quorum = exporter.controller.quorum.progress().await;
+        let (state, now) = (exporter.node.state(), exporter.node.now());
+        let controller = state.controller();
+        let health = controller.partition_health(exporter.node.id);
+        Self {
+            now,
+            is_ready: exporter.readiness.is_ready().is_ok(),
+            is_controller: exporter.node.leadership().is_me,
+            health,
+            quorum,
+            topics: topics(&exporter.metrics, &logs),
+            logs,
+            groups: exporter.groups.look(now.tick),
+            space,
+            usage,
+            exporter: Arc::clone(exporter),
+            state,
+        }
+    }
+}
+
+fn topics(metrics: &Metrics, logs: &PartitionStats) -> Vec<Topic> {
+    let topics = metrics.topics.all().into_iter().map(|(name, place)| Topic {
+        name,
+        received_bytes: metrics.sum(|shard| shard.topic(place).received_bytes.get()),
+        received_records: metrics.sum(|shard| shard.topic(place).received_records.get()),
+        sent_bytes: metrics.sum(|shard| shard.topic(place).sent_bytes.get()),
+        sent_records: metrics.sum(|shard| shard.topic(place).sent_records.get()),
+        logs: logs.topics.get(&place).copied().unwrap_or_default(),
+    });
+    let is_there = |topic: &Topic| {
+        *topic.name != *OTHERS
+            || topic.received_bytes + topic.sent_bytes > 0
+            || topic.logs.segments > 0
+    };
+    topics.filter(is_there).collect()
+}

@@ -1,0 +1,91 @@
+//! The phase of the broker process and its shutdown signals.
+
+mod not_ready;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use world::watch;
+
+pub(crate) use not_ready::NotReadyReason;
+
+/// Where a broker is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Starting = 0,
+    Ready = 1,
+    Stopping = 2,
+}
+
+impl std::fmt::Display for Phase {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Starting => "starting",
+            Self::Ready => "ready",
+            Self::Stopping => "stopping",
+        })
+    }
+}
+
+/// Whether the broker is starting, serving or stopping.
+pub(crate) struct Lifecycle {
+    phase: AtomicUsize,
+    stopping: watch::Sender<bool>,
+    killed: watch::Sender<bool>,
+    pub(crate) not_ready: NotReadyReason,
+}
+
+impl Lifecycle {
+    pub(crate) fn new() -> Self {
+        Self {
+            phase: AtomicUsize::new(Phase::Starting as usize),
+            stopping: watch::channel(false).0,
+            killed: watch::channel(false).0,
+            not_ready: NotReadyReason::default(),
+        }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        match self.phase.load(Ordering::Acquire) {
+            0 => Phase::Starting,
+            1 => Phase::Ready,
+            _ => Phase::Stopping,
+        }
+    }
+
+    /// Whether clients are answered.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.phase() != Phase::Starting
+    }
+
+    /// Everything is loaded: clients are served, unless the broker stops by now.
+    pub(crate) fn set_ready(&self) {
+        let (starting, ready) = (Phase::Starting as usize, Phase::Ready as usize);
+        let _ = self.phase.compare_exchange(starting, ready, Ordering::AcqRel, Ordering::Relaxed);
+    }
+
+    /// Tells everybody to come to an end.
+    pub(crate) fn begin_stop(&self) {
+        self.phase.store(Phase::Stopping as usize, Ordering::Release);
+        self.stopping.send(true);
+    }
+
+    /// Has all shards end at once.
+    pub(crate) fn kill(&self) {
+        self.killed.send(true);
+    }
+
+    /// Becomes `true` when the broker ends as in a crash.
+    pub(crate) fn killed(&self) -> watch::Receiver<bool> {
+        self.killed.subscribe()
+    }
+
+    /// Whether the broker stops.
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stopping().borrow()
+    }
+
+    /// Becomes `true` when the broker stops.
+    pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
+        self.stopping.subscribe()
+    }
+}

@@ -1,0 +1,29 @@
+//! The reason why this broker cannot serve, as reported by `/readyz` and `klamm cluster status`.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// What is in the way, if anything is. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct NotReadyReason(Arc<Mutex<Option<String>>>);
+
+impl NotReadyReason {
+    /// This is in the way.
+    pub(crate) fn tell(&self, why: String) {
+        *self.lock() = Some(why);
+    }
+
+    /// Nothing is in the way any more.
+    pub(crate) fn clear(&self) {
+        self.lock().take();
+    }
+
+    /// What is in the way.
+    pub(crate) fn why(&self) -> Option<String> {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<String>> {
+        // Whoever panicked in between left a text that is whole.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

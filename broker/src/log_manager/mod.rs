@@ -1,0 +1,152 @@
+//! The log directory as a whole: disk usage and failures, ownership of partition directories, and the memory
+//! budgets that all logs share. Individual logs belong to the replica manager of their shard.
+
+mod corruption;
+mod disk_failure;
+mod storage_use;
+pub(crate) mod strays;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use engine::{TopicId, TopicPartition};
+use storage::OpenError;
+use tokio::sync::Semaphore;
+use wire::Uuid;
+use world::tasks::{Pool, blocking};
+
+use self::corruption::CorruptReads;
+use self::storage_use::StorageUse;
+use crate::memory::{cleaner_budget, producer_budget, tail_budget};
+use crate::metadata::State;
+use crate::metrics::Metrics;
+use crate::node::Node;
+use crate::{data_dir, previous_broker_epoch};
+
+pub(crate) use self::corruption::REPAIR_HINT;
+pub(crate) use self::disk_failure::DiskFailure;
+
+/// The broker-wide state of the log directory.
+pub(crate) struct LogManager {
+    pub(crate) node: Arc<Node>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) log_dir: storage::LogDir,
+    pub(crate) damage: CorruptReads,
+    pub(crate) storage: StorageUse,
+    pub(crate) disk_failure: DiskFailure,
+    /// Whose turn it is to compact a log.
+    pub(crate) cleaning: Semaphore,
+    /// What memory there is for that.
+    cleaner_budget: usize,
+    /// Bytes of recent records that each shard keeps in memory.
+    pub(crate) tail_budget: usize,
+    /// Which topic holds the folder of a name. A topic that is deleted and created again is another
+    /// one, on another shard, and must not write into a folder that is about to be removed.
+    folders: Mutex<BTreeMap<TopicPartition, TopicId>>,
+    /// Whether the data directory is on a case-insensitive file system.
+    pub(crate) ignores_case: bool,
+}
+
+impl LogManager {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        metrics: Arc<Metrics>,
+        log_dir: storage::LogDir,
+        shard_count: usize,
+    ) -> Self {
+        let state = node.state();
+        let (broker, disk) = (&state.settings.broker, &*node.world.disk);
+        Self {
+            damage: CorruptReads::default(),
+            storage: StorageUse::default(),
+            disk_failure: DiskFailure::default(),
+            cleaning: Semaphore::new(1),
+            cleaner_budget: cleaner_budget(broker, disk),
+            tail_budget: tail_budget(broker, disk) / shard_count,
+            folders: Mutex::default(),
+            ignores_case: data_dir::ignores_case(disk, log_dir.path()),
+            node,
+            metrics,
+            log_dir,
+        }
+    }
+
+    /// Prepares the directory for loading: moves stray partitions aside and drops their checkpoints.
+    pub(crate) async fn prepare(&self, state: &State) -> Result<(), OpenError> {
+        let kept = strays::sort(self, &state.image).await;
+        self.log_dir.limit_producers(producer_budget(
+            &self.node.state().settings.broker,
+            &*self.node.world.disk,
+        ));
+        let log_dir = self.log_dir.clone();
+        // A log that begins anew is not to begin where the one before it did: that may be above all that is in it.
+        let write = move || log_dir.write_checkpoints(&kept);
+        let written = blocking(&*self.node.world.tasks, Pool::Flush, write).await;
+        written.map_err(|source| OpenError::Io { path: self.log_dir.path().to_owned(), source })?;
+        Ok(())
+    }
+
+    /// Takes the folder of a partition for a topic; `false` while another topic still holds it.
+    pub(crate) fn take_folder(&self, name: &TopicPartition, topic: TopicId) -> bool {
+        let mut folders = self.folders.lock().expect("no panic while it is held");
+        *folders.entry(self.folder_key(name)).or_insert(topic) == topic
+    }
+
+    /// Equal for partitions that would share a directory.
+    fn folder_key(&self, name: &TopicPartition) -> TopicPartition {
+        match self.ignores_case {
+            true => TopicPartition::new(name.topic.to_ascii_lowercase(), name.partition),
+            false => name.clone(),
+        }
+    }
+
+    /// The folder is about to be removed: nobody takes it, not even a new replica of the same topic.
+    pub(crate) fn close_folder(&self, name: &TopicPartition) {
+        let mut folders = self.folders.lock().expect("no panic while it is held");
+        folders.insert(self.folder_key(name), Uuid::ZERO);
+    }
+
+    /// The folder is gone from its name.
+    pub(crate) fn release_folder(&self, name: &TopicPartition) {
+        self.folders.lock().expect("no panic while it is held").remove(&self.folder_key(name));
+    }
+
+    /// Waits until no folder belongs to these topics any more, at most for `patience`. One that opens its logs
+    /// removes none before it is done.
+    pub(crate) async fn folders_released(&self, topics: &[TopicId], patience: Duration) {
+        const STEP: Duration = Duration::from_millis(1);
+        let deadline = self.node.world.clock.tick().saturating_add(patience);
+        let held = || {
+            let folders = self.folders.lock().expect("no panic while it is held");
+            folders.values().any(|topic| topics.contains(topic))
+        };
+        while self.node.lifecycle.is_serving() && held() && self.node.world.clock.tick() < deadline
+        {
+            self.node.world.clock.sleep(STEP).await;
+        }
+    }
+
+    /// The disk has failed, or is full where that cannot be waited for.
+    pub(crate) fn report_disk_error(&self, why: &impl ToString, is_full: bool) {
+        if is_full {
+            self.disk_failure.tell_of_full(why);
+        } else {
+            self.disk_failure.tell(why);
+        }
+    }
+
+    /// Tells the next start what a failed disk may have lost.
+    pub(crate) fn distrust_disk(&self) {
+        if self.disk_failure.may_have_lost() {
+            previous_broker_epoch::forget(&*self.node.world.disk, self.log_dir.path());
+            self.log_dir.distrust();
+        }
+    }
+
+    /// The most that a table of keys may take.
+    pub(crate) fn cleaner_bytes_max(&self) -> usize {
+        let wanted = self.node.state().settings.broker.cleaner_buffer_bytes;
+        usize::try_from(wanted).unwrap_or(0).min(self.cleaner_budget)
+    }
+}

@@ -1,0 +1,113 @@
+//! Identifies the consumer or follower that reads, and checks whether this replica may serve it.
+
+use std::sync::Arc;
+
+use engine::session::Wanted;
+use engine::{BrokerId, LeaderEpoch};
+use wire::ErrorCode;
+
+use crate::partition::{DirtyPartitions, Partition, View};
+use crate::replica_manager::ReplicaManager;
+
+/// Who asks.
+#[derive(Clone)]
+pub(crate) enum Reader {
+    Consumer {
+        committed: bool,
+        /// Where it is; empty if it does not say. `None`: its version does not know of followers.
+        rack: Option<Arc<str>>,
+    },
+    /// A follower, and the epoch of its registration.
+    Replica {
+        id: BrokerId,
+        epoch: i64,
+        /// What its session has to look at.
+        news: Arc<DirtyPartitions>,
+    },
+}
+
+impl Reader {
+    pub(crate) fn view(&self) -> View {
+        match self {
+            Self::Consumer { committed: false, .. } => View::Committed,
+            Self::Consumer { committed: true, .. } => View::Stable,
+            Self::Replica { .. } => View::All,
+        }
+    }
+
+    pub(crate) fn is_replica(&self) -> bool {
+        self.replica().is_some()
+    }
+
+    pub(crate) fn replica(&self) -> Option<BrokerId> {
+        match self {
+            Self::Consumer { .. } => None,
+            Self::Replica { id, .. } => Some(*id),
+        }
+    }
+
+    pub(crate) fn news(&self) -> Option<&Arc<DirtyPartitions>> {
+        match self {
+            Self::Consumer { .. } => None,
+            Self::Replica { news, .. } => Some(news),
+        }
+    }
+
+    /// Where a consumer is that may be sent to followers.
+    pub(crate) fn rack(&self) -> Option<&str> {
+        match self {
+            Self::Consumer { rack, .. } => rack.as_deref(),
+            Self::Replica { .. } => None,
+        }
+    }
+}
+
+/// Why this broker does not answer for the partition, if it does not.
+pub(crate) fn refusal(
+    replicas: &ReplicaManager,
+    partition: &Partition,
+    asked_epoch: i32,
+) -> Option<ErrorCode> {
+    let epoch = partition.settings.place.leader_epoch;
+    stale_epoch(asked_epoch, epoch).or_else(|| {
+        let leads = partition.is_leader() && replicas.membership.may_lead(replicas.now());
+        (!leads).then_some(ErrorCode::NotLeaderOrFollower)
+    })
+}
+
+/// Why this broker does not answer for a partition that it follows, if it does not.
+pub(crate) fn far_refusal(
+    replicas: &ReplicaManager,
+    partition: &Partition,
+    asked_epoch: i32,
+) -> Option<ErrorCode> {
+    // One that the controller has not heard lately may be behind, and not know. That a consumer has a newer epoch is no
+    // answer then: Java's would stay with this broker for minutes, and ask again at once.
+    if !replicas.membership.may_lead(replicas.now()) {
+        return Some(ErrorCode::NotLeaderOrFollower);
+    }
+    stale_epoch(asked_epoch, partition.settings.place.leader_epoch)
+}
+
+/// The follower that a consumer should rather ask.
+pub(crate) fn nearest(
+    replicas: &ReplicaManager,
+    partition: &Partition,
+    wanted: &Wanted,
+    reader: &Reader,
+) -> Option<BrokerId> {
+    let rack = reader.rack().filter(|rack| !rack.is_empty())?;
+    let state = replicas.node.state();
+    let rack_of = |id: BrokerId| state.image.broker(id)?.rack.as_deref();
+    partition.nearest(rack, wanted.fetch_offset, rack_of)
+}
+
+/// The client's idea of the leader epoch against ours (KIP-320).
+fn stale_epoch(asked: i32, current: LeaderEpoch) -> Option<ErrorCode> {
+    match asked {
+        ..0 => None,
+        asked if asked < current.0 => Some(ErrorCode::FencedLeaderEpoch),
+        asked if asked > current.0 => Some(ErrorCode::UnknownLeaderEpoch),
+        _ => None,
+    }
+}

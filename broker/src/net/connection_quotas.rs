@@ -1,0 +1,142 @@
+//! Counts open connections, in total and per address, enforces their limits, and counts rejections by reason.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use config::BrokerConfig;
+
+use crate::metrics::Counter;
+
+/// Those that are open.
+#[derive(Default)]
+pub(crate) struct ConnectionQuotas {
+    open: AtomicUsize,
+    by_address: Mutex<BTreeMap<IpAddr, usize>>,
+    refused: [Counter; Refusal::ALL.len()],
+}
+
+/// Why the broker ended a connection, or did not let it begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// There are `max.connections`.
+    Full,
+    /// There are `max.connections.per.ip` from its address.
+    FullAddress,
+    /// It does not speak Kafka, or sends too much at once.
+    Frame,
+    /// A request did not arrive in time.
+    SlowFrame,
+    /// A request was not read.
+    Request,
+    /// The broker does not serve yet.
+    Starting,
+}
+
+impl Refusal {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Full,
+        Self::FullAddress,
+        Self::Frame,
+        Self::SlowFrame,
+        Self::Request,
+        Self::Starting,
+    ];
+
+    /// How a label names it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Full => "max_connections",
+            Self::FullAddress => "max_connections_per_ip",
+            Self::Frame => "bad_frame",
+            Self::SlowFrame => "slow_frame",
+            Self::Request => "bad_request",
+            Self::Starting => "starting",
+        }
+    }
+}
+
+impl ConnectionQuotas {
+    /// Counts one more that came in by `listener`, unless a bound is reached. Where clients have listeners of their
+    /// own, the others have no bound: clients that fill it up must not keep a broker out of its cluster.
+    pub(crate) fn enter(
+        &self,
+        from: IpAddr,
+        listener: &str,
+        broker: &BrokerConfig,
+    ) -> Result<(), Refusal> {
+        let is_internal = |name: &str| broker.is_internal(name);
+        let has_bound =
+            !is_internal(listener) || broker.listeners.iter().all(|it| is_internal(&it.name));
+        let bound = |value: i32| usize::try_from(value).unwrap_or(0);
+        if has_bound && self.open() >= bound(broker.max_connections) {
+            return Err(Refusal::Full);
+        }
+        let mut by_address = self.by_address.lock().expect("no panic while it is held");
+        let count = by_address.entry(from).or_default();
+        if has_bound && *count >= bound(broker.max_connections_per_ip) {
+            return Err(Refusal::FullAddress);
+        }
+        *count += 1;
+        self.open.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Counts one less.
+    pub(crate) fn leave(&self, from: IpAddr) {
+        self.open.fetch_sub(1, Ordering::Relaxed);
+        let mut by_address = self.by_address.lock().expect("no panic while it is held");
+        if let Some(count) = by_address.get_mut(&from) {
+            *count -= 1;
+            if *count == 0 {
+                by_address.remove(&from);
+            }
+        }
+    }
+
+    pub(crate) fn open(&self) -> usize {
+        self.open.load(Ordering::Relaxed)
+    }
+
+    /// One was ended, or not let in.
+    pub(crate) fn refuse(&self, why: Refusal) {
+        self.refused[why as usize].one();
+    }
+
+    /// How many were refused for this reason.
+    pub(crate) fn refused(&self, why: Refusal) -> u64 {
+        self.refused[why as usize].get()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use config::{Properties, Settings};
+
+    use super::*;
+
+    /// Who is let in by these listeners, one after the other, where there may be one connection.
+    fn let_in(settings: &[(&str, &str)], listeners: [&str; 3]) -> [bool; 3] {
+        let one = [("max.connections", "1"), ("max.connections.per.ip", "1")];
+        let settings = settings.iter().chain(&one);
+        let settings = settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        let settings = Settings::resolve(settings.collect::<Properties>()).unwrap();
+        let connections = ConnectionQuotas::default();
+        let from = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        listeners.map(|listener| connections.enter(from, listener, &settings.broker).is_ok())
+    }
+
+    #[test]
+    fn clients_do_not_keep_brokers_out() {
+        let apart = [
+            ("listeners", "CLIENTS://:9092,BROKERS://:9093"),
+            ("listener.security.protocol.map", "CLIENTS:PLAINTEXT,BROKERS:PLAINTEXT"),
+            ("inter.broker.listener.name", "BROKERS"),
+        ];
+        assert_eq!(let_in(&apart, ["CLIENTS", "CLIENTS", "BROKERS"]), [true, false, true]);
+        assert_eq!(let_in(&[], ["PLAINTEXT"; 3]), [true, false, false], "nobody knows who it is");
+    }
+}

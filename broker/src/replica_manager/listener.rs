@@ -1,0 +1,35 @@
+//! How the partition table reports changes to the services of its shard.
+
+use std::sync::Arc;
+
+use config::BrokerConfig;
+use engine::TopicId;
+
+use super::ReplicaManager;
+use crate::ids::PartitionId;
+use crate::partition::PartitionRef;
+
+/// Called synchronously on the shard's thread. No partition is borrowed during an `on_` call.
+pub(crate) trait PartitionListener {
+    /// A partition was opened, or its role or settings changed.
+    fn on_changed(&self, partition: &PartitionRef);
+    /// A partition was removed from the table. Its log is still open.
+    fn on_removed(&self, partition: &PartitionRef);
+    /// A truncation has finished, so fetches in flight are stale.
+    fn on_truncated(&self, id: PartitionId);
+    /// Topics were deleted, whether or not they had partitions on this shard.
+    fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]);
+    /// A metadata image with these broker settings is being applied.
+    fn on_settings(&self, broker: &BrokerConfig);
+    /// Why segments cannot be uploaded. Reported to producers at the storage limit.
+    fn upload_error(&self) -> Option<String>;
+}
+
+impl ReplicaManager {
+    /// Calls the listener, unless the shard has stopped.
+    pub(super) fn notify(&self, event: impl FnOnce(&dyn PartitionListener)) {
+        if let Some(listener) = self.listener.upgrade() {
+            event(&*listener);
+        }
+    }
+}

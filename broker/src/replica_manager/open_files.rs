@@ -1,0 +1,76 @@
+//! Keeps the files of active segments within the process's open-file limit.
+//!
+//! A file with unflushed data stays open, because only its holder is sure to hear of a write error. At the limit, the
+//! shard therefore flushes early and closes files as they become clean.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::ReplicaManager;
+use crate::node::Node;
+use crate::partition::{PartitionRef, flush};
+
+/// How often a write checks whether flushes have freed a file.
+const POLL: Duration = Duration::from_millis(1);
+/// After this time a write goes ahead anyway: flushes can stall, for example on a full disk.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The partitions of a shard that may have a file open.
+pub(super) struct OpenFiles {
+    partitions: RefCell<Vec<PartitionRef>>,
+    limit: usize,
+}
+
+impl OpenFiles {
+    /// Logs get half of the limit. The rest is for connections, reads and flushes.
+    pub(super) fn new(node: &Node, shard_count: usize) -> Self {
+        let limit = node.world.tasks.usage().and_then(|it| usize::try_from(it.open_files_max).ok());
+        let limit = (limit.unwrap_or(usize::MAX) / 2 / shard_count).max(1);
+        Self { partitions: RefCell::default(), limit }
+    }
+
+    fn is_full(&self) -> bool {
+        self.partitions.borrow().len() >= self.limit
+    }
+
+    /// Stops tracking partitions that were deleted or have closed their files.
+    pub(super) fn prune(&self) {
+        self.partitions.borrow_mut().retain(|partition| {
+            let mut partition = partition.borrow_mut();
+            partition.holds_files = partition.log.open_files() > 0;
+            partition.holds_files
+        });
+    }
+}
+
+impl ReplicaManager {
+    /// Records that a partition was written to, and closes files if that reaches the limit.
+    pub(super) fn track_files(&self, partition: &PartitionRef) {
+        if !std::mem::replace(&mut partition.borrow_mut().holds_files, true) {
+            self.open_files.partitions.borrow_mut().push(Rc::clone(partition));
+            self.close_files_at_limit();
+        }
+    }
+
+    /// Waits until another file may be opened; returns `false` if that timed out.
+    pub(super) async fn wait_for_files(&self) -> bool {
+        let mut waited = Duration::ZERO;
+        while self.open_files.is_full() && waited < WAIT_MAX {
+            self.node.world.clock.sleep(POLL).await;
+            waited += POLL;
+            self.close_files_at_limit();
+        }
+        waited < WAIT_MAX
+    }
+
+    fn close_files_at_limit(&self) {
+        if self.open_files.is_full() {
+            for partition in self.open_files.partitions.borrow().iter() {
+                partition.borrow_mut().log.release_files();
+                flush(&self.logs, partition);
+            }
+            self.open_files.prune();
+        }
+    }
+}

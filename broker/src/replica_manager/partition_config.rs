@@ -1,0 +1,88 @@
+//! Resolves a partition's configuration from its topic's settings, the broker's settings and its assignment.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{ReplicaSelector, TopicConfig};
+use engine::TopicId;
+use engine::metadata::{Resource, Topic, is_internal};
+
+use super::ReplicaManager;
+use crate::ids::PartitionId;
+use crate::log_config::log_config;
+use crate::metadata::State;
+use crate::partition::Settings;
+
+/// Internal topics go to the bucket as well, whenever there is one: with the topics, groups get back what they had read
+/// a minute ago.
+const INTERNAL_TIERING: [(&str, &str); 2] =
+    [("remote.storage.enable", "true"), ("klamm.remote.copy.max.lag.ms", "60000")];
+
+/// The settings of the topic that was asked about last, in one and the same state: it may have thousands of partitions,
+/// which are asked about one after the other.
+#[derive(Default)]
+pub(crate) struct LastTopic(Option<(TopicId, TopicConfig)>);
+
+impl ReplicaManager {
+    /// What a partition obeys; `None` if there is none of that id on this broker.
+    pub(crate) fn partition_settings(&self, state: &State, id: PartitionId) -> Option<Settings> {
+        self.settings_of_next(state, id, &mut LastTopic::default())
+    }
+
+    /// The same for one of many.
+    pub(crate) fn settings_of_next(
+        &self,
+        state: &State,
+        id: PartitionId,
+        last: &mut LastTopic,
+    ) -> Option<Settings> {
+        let topic = state.image.topic_by_id(id.topic)?;
+        let partition = topic.partition(id.index)?;
+        if !partition.replicas.contains(&self.node.id) {
+            return None;
+        }
+        last.0 = last.0.take().filter(|(topic, _)| *topic == id.topic);
+        let (_, topic_config) = last.0.get_or_insert_with(|| (id.topic, resolved(state, topic)));
+        Some(Settings {
+            log: Arc::new(log_config(topic_config, &state.settings.broker, id)),
+            durability: topic.durability(topic_config, partition),
+            flush_records: topic_config.flush_messages,
+            flush_after: u64::try_from(topic_config.flush_ms)
+                .ok()
+                .filter(|ms| *ms < state.settings.broker.flush_interval_ms.unsigned_abs())
+                .map(Duration::from_millis),
+            min_insync_replicas: topic_config.min_insync_replicas,
+            sends_slowly: topic_config.leader_throttled_replicas.contains(id.index, self.node.id.0),
+            copies_slowly: topic_config
+                .follower_throttled_replicas
+                .contains(id.index, self.node.id.0),
+            has_far_readers: state.settings.broker.replica_selector == ReplicaSelector::RackAware,
+            me: self.node.id,
+            place: partition.clone(),
+            delete_delay: Duration::from_millis(topic_config.file_delete_delay_ms.unsigned_abs()),
+            tier: topic.tiers.get(&id.index).copied(),
+            copy_lag_max_ms: topic_config.remote_copy_max_lag_ms,
+            // Both, so that settings that could not be read are no order to remove anything.
+            leaves_bucket: !topic_config.remote_storage_enable
+                && topic_config.remote_log_delete_on_disable,
+            is_copy: state.image.is_copy(),
+        })
+    }
+}
+
+fn resolved(state: &State, topic: &Topic) -> TopicConfig {
+    let mut overrides = state.image.config(&Resource::Topic(Arc::clone(&topic.name)));
+    let has_bucket = state.settings.broker.tier_bucket.is_some();
+    let may_copy = state.image.check_tiers().is_ok() && !state.image.is_copy();
+    if is_internal(&topic.name) && has_bucket && may_copy {
+        let overrides = Arc::make_mut(&mut overrides);
+        for (key, value) in INTERNAL_TIERING {
+            overrides.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        }
+    }
+    // Overrides were checked when they were set; a newer version may have taken one that this one does not.
+    state.settings.topic(&overrides).unwrap_or_else(|error| {
+        tracing::error!(topic = %topic.name, %error, "ignoring an invalid topic setting");
+        state.settings.topic_as_known(&overrides)
+    })
+}

@@ -1,0 +1,91 @@
+//! Operations on partitions that may belong to another shard.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::BytesMut;
+use engine::log::admit::Origin;
+use storage::ReadError;
+use tokio::sync::oneshot;
+use wire::record::Header;
+
+use super::ReplicaManager;
+use crate::controller::LocalSizes;
+use crate::ids::PartitionId;
+use crate::partition::{Acks, AppendOutcome};
+use crate::router::Router;
+
+impl ReplicaManager {
+    /// Runs `work` on the shard that owns `partition`: in place if that is this one, else as a job.
+    /// `None` if the broker is stopping.
+    pub(crate) async fn on_owner<R: Send + 'static>(
+        self: &Rc<Self>,
+        partition: PartitionId,
+        work: impl FnOnce(&Rc<Self>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let owner = partition.shard(self.router.len());
+        if owner == self.index {
+            Some(work(self))
+        } else {
+            self.router.shard(owner).call(work).await
+        }
+    }
+
+    /// Appends a batch on whichever shard owns the partition, behind those that were given before; hears
+    /// how it ended.
+    pub(crate) fn route_append(
+        self: &Rc<Self>,
+        id: PartitionId,
+        batch: BytesMut,
+        origin: Origin,
+        acks: Acks,
+    ) -> oneshot::Receiver<AppendOutcome> {
+        let (tell, told) = oneshot::channel();
+        let owner = id.shard(self.router.len());
+        if owner == self.index {
+            self.append(id, batch, origin, acks, tell);
+        } else {
+            let job = move |replicas: &Rc<Self>| replicas.append(id, batch, origin, acks, tell);
+            self.router.shard(owner).send(Box::new(job));
+        }
+        told
+    }
+
+    /// Tells whichever shard owns the partition of a batch that was refused before it got there; behind what was given
+    /// to it before, as in [`Self::route_append`].
+    pub(crate) fn route_refused(self: &Rc<Self>, id: PartitionId, header: Header) {
+        let owner = id.shard(self.router.len());
+        if owner == self.index {
+            self.refused(id, &header);
+        } else {
+            self.router.shard(owner).send(Box::new(move |replicas| replicas.refused(id, &header)));
+        }
+    }
+
+    /// A read of a partition has failed: if something is damaged, it is replaced. Says whether somebody should
+    /// hear of it.
+    pub(crate) fn read_failed(&self, id: PartitionId, error: &ReadError) -> bool {
+        if let Some(from) = error.damaged_from() {
+            let report = move |replicas: &Rc<Self>| replicas.found_damage(id, from);
+            self.router.shard(id.shard(self.router.len())).send(Box::new(report));
+        }
+        self.logs.damage.is_news(error)
+    }
+}
+
+impl LocalSizes for Router<ReplicaManager> {
+    /// Bytes of all open partitions.
+    async fn partition_sizes(&self) -> BTreeMap<PartitionId, u64> {
+        let mut sizes = BTreeMap::new();
+        for index in 0..self.len() {
+            let sizes_there = self.shard(index).call(|replicas| {
+                let open = replicas.open_partitions();
+                let sizes = open.iter().map(|it| (it.borrow().id, it.borrow().log.size_bytes()));
+                sizes.collect::<Vec<_>>()
+            });
+            // A shard that has ended has no partitions.
+            sizes.extend(sizes_there.await.unwrap_or_default());
+        }
+        sizes
+    }
+}

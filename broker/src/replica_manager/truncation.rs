@@ -1,0 +1,84 @@
+//! Truncates logs, after writing the checkpoints that make the truncation safe in a crash.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::TopicPartition;
+use storage::Checkpoint;
+use world::tasks::{Turns, spawn_local};
+
+use super::{ReplicaManager, WRITES_AT_ONCE};
+use crate::partition::{PartitionRef, jobs_ended};
+
+/// Pause before checkpoints that could not be written are written again.
+const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Has the logs that are due cut. Others are copied meanwhile.
+pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, due: Vec<PartitionRef>) {
+    if !due.is_empty() {
+        let replicas = Rc::clone(replicas);
+        spawn_local(async move { cut(&replicas, &due).await });
+    }
+}
+
+/// Cuts logs, once the checkpoints claim nothing of what goes: a recovery point beyond its end would make a log that was
+/// killed after its cut look damaged. After most changes of leaders they do not; else one write lowers what they say of
+/// all of them. Where logs begin anew is written after it.
+pub(crate) async fn cut(replicas: &Rc<ReplicaManager>, due: &[PartitionRef]) {
+    if !may_cut(replicas, due).await {
+        checkpoints_written(replicas).await;
+    }
+    let mut turns = Turns::after_each(WRITES_AT_ONCE);
+    let mut begun_anew = Vec::new();
+    for partition in due {
+        // A flush would write down what is cut, a removal meet files of a log that begins anew.
+        jobs_ended(partition).await;
+        let before = partition.borrow().log.size_bytes();
+        partition.borrow_mut().carry_out_cut();
+        replicas.logs.storage.remove(before.saturating_sub(partition.borrow().log.size_bytes()));
+        if let Some(why) = partition.borrow().log.failure() {
+            replicas.logs.disk_failure.tell(why);
+        }
+        if partition.borrow().is_unsettled() {
+            begun_anew.push(partition);
+        }
+        turns.step().await;
+    }
+    if !begun_anew.is_empty() {
+        checkpoints_written(replicas).await;
+    }
+    for partition in begun_anew {
+        partition.borrow_mut().settled();
+    }
+    for partition in due {
+        let begins_to_lead = partition.borrow_mut().lead_at_last();
+        if begins_to_lead {
+            replicas.settle_in(partition);
+        }
+        let id = partition.borrow().id;
+        replicas.notify(|listener| listener.on_truncated(id));
+    }
+}
+
+/// Whether the checkpoint files allow for the cuts as they are. Who writes them from now on knows of these.
+async fn may_cut(replicas: &ReplicaManager, due: &[PartitionRef]) -> bool {
+    let by_name: BTreeMap<TopicPartition, &PartitionRef> =
+        due.iter().map(|partition| (partition.borrow().name().clone(), partition)).collect();
+    let written = replicas.checkpoints.last_written().await;
+    let allows = |one: &&Checkpoint| {
+        let partition = by_name.get(&one.partition);
+        partition.is_some_and(|partition| partition.borrow().may_cut_under(one))
+    };
+    written.iter().flatten().filter(allows).count() == due.len()
+}
+
+pub(crate) async fn checkpoints_written(replicas: &ReplicaManager) {
+    while let Err(error) = replicas.checkpoints.write().await {
+        tracing::warn!(
+            %error,
+            "cannot write log checkpoints; replication is paused until they are written"
+        );
+        replicas.node.world.clock.sleep(CHECKPOINT_PAUSE).await;
+    }
+}

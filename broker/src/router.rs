@@ -1,0 +1,71 @@
+//! Sends work to a component on any shard.
+//!
+//! A shard has one inbox. Routers for different components share it, so jobs run in the order in which they
+//! were sent, and a component needs no knowledge of the others on its shard.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, oneshot};
+
+/// Work for a shard's `T`.
+pub(crate) type Job<T> = Box<dyn FnOnce(&Rc<T>) + Send>;
+
+/// Reaches the `T` of one shard.
+pub(crate) struct Mailbox<T>(Box<dyn Fn(Job<T>) + Send + Sync>);
+
+impl<T> Mailbox<T> {
+    /// Queues a job. A shard that has stopped drops it.
+    ///
+    /// This never waits: two waiting requests of one connection could be woken out of order. The queue is bounded
+    /// by the request memory budget and the limit on requests in flight per connection.
+    pub(crate) fn send(&self, job: Job<T>) {
+        (self.0)(job);
+    }
+
+    /// Runs `work` on the shard and brings back its result; `None` if the shard has ended.
+    pub(crate) async fn call<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Rc<T>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (tell, told) = oneshot::channel();
+        self.send(Box::new(move |shard| {
+            let _ = tell.send(work(shard));
+        }));
+        told.await.ok()
+    }
+}
+
+/// Reaches the `T` of every shard.
+pub(crate) struct Router<T>(Arc<[Mailbox<T>]>);
+
+impl<T> Clone for Router<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T: 'static> Router<T> {
+    /// `wrap` turns a job into the message type of the inboxes.
+    pub(crate) fn new<M: Send + 'static>(
+        inboxes: &[mpsc::UnboundedSender<M>],
+        wrap: fn(Job<T>) -> M,
+    ) -> Self {
+        let mailboxes = inboxes.iter().cloned().map(|inbox| {
+            Mailbox(Box::new(move |job| {
+                // The caller of a stopped shard sees its reply channel close.
+                let _ = inbox.send(wrap(job));
+            }))
+        });
+        Self(mailboxes.collect())
+    }
+
+    /// The number of shards.
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn shard(&self, index: usize) -> &Mailbox<T> {
+        &self.0[index]
+    }
+}

@@ -1,0 +1,82 @@
+//! The reasons why a broker cannot start.
+
+use std::io;
+
+use storage::OpenError;
+use world::bucket::BucketError;
+
+use crate::data_dir::DataDirError;
+use crate::metadata::CommitError;
+use crate::quorum::OpenQuorumError;
+
+/// Why a broker does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The data directory.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The metadata log.
+    #[error("{0}")]
+    Metadata(String),
+    /// The logs.
+    #[error("cannot open the logs: {0}")]
+    Logs(#[from] OpenError),
+    /// The way to the bucket.
+    #[error("cannot use klamm.tier.bucket: {0}")]
+    Bucket(BucketError),
+    /// A listener cannot be bound.
+    #[error("{source}{}", listen_hint(source))]
+    Listen {
+        /// Where.
+        address: String,
+        /// The system's answer.
+        source: io::Error,
+    },
+    /// A setting is invalid on this machine.
+    #[error(transparent)]
+    Config(#[from] config::ConfigError),
+    /// A listener's host cannot be resolved.
+    #[error(
+        "cannot listen on {0}: the host name does not resolve; hint: bind an IP address or leave \
+         the host empty, and put the name in advertised.listeners"
+    )]
+    NotAnAddress(String),
+    /// Each would make its own.
+    #[error(
+        "klamm.cluster.id is required when controller.quorum.voters lists other nodes; hint: set \
+         the same id (22 characters of URL-safe base64) on all nodes"
+    )]
+    ClusterId,
+    /// The epoch of the registration cannot be kept.
+    #[error("cannot persist the broker epoch: {0}")]
+    Proof(io::Error),
+    /// A shard ended while starting.
+    #[error("a shard thread exited during startup")]
+    Shard,
+}
+
+fn listen_hint(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "; hint: another process, possibly another klamm, is using the port; choose another \
+             port"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "; hint: ports below 1024 require root or CAP_NET_BIND_SERVICE"
+        }
+        io::ErrorKind::AddrNotAvailable => "; hint: this machine does not have that address",
+        _ => "",
+    }
+}
+
+impl From<OpenQuorumError> for StartError {
+    fn from(error: OpenQuorumError) -> Self {
+        Self::Metadata(error.to_string())
+    }
+}
+
+impl From<CommitError> for StartError {
+    fn from(error: CommitError) -> Self {
+        Self::Metadata(error.to_string())
+    }
+}

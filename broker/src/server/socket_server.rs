@@ -1,0 +1,172 @@
+//! Accepts connections within their quotas, assigns them to shards in turn, and serves them.
+
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::BrokerConfig;
+use wire::ApiKey;
+use world::Incoming;
+use world::tasks::spawn_local;
+
+use crate::api::{self, Apis, BETWEEN_BROKERS, Context};
+use crate::controller::{ActiveController, connection_lost};
+use crate::memory::{Allowance, Governor, answer_budget, request_budget};
+use crate::net::{self, Accepted, ConnectionQuotas, Limits, Refusal, accept, serve, until_true};
+use crate::node::Node;
+use crate::router::{Job, Router};
+use crate::shard::Shard;
+
+/// Requests of one connection that run at once.
+const INFLIGHT_MAX: usize = 64;
+
+/// What brokers ask each other has a bound of its own, however little clients may send: a voter that is behind gets all
+/// metadata as one request. So large may answers be as well, by which brokers without a vote get them.
+const BROKERS_FRAME_BYTES_MAX: usize = 160 << 20;
+
+/// Response bytes that wait for a slow reader before its connection is not read any more.
+const OUTPUT_BYTES_MAX: usize = 8 << 20;
+
+/// A request that has begun must be whole by then, unless it comes steadily.
+const FRAME_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Requests go on for so long once their client has closed its side.
+const LINGER_MAX: Duration = Duration::from_secs(1);
+
+/// The state that all listeners share.
+pub(super) struct SocketServer {
+    pub(super) node: Arc<Node>,
+    pub(super) connections: Arc<ConnectionQuotas>,
+    pub(super) governor: Governor,
+    pub(super) shards: Router<Shard>,
+    pub(super) apis: Arc<Apis>,
+}
+
+impl SocketServer {
+    pub(super) fn new(controller: &Arc<ActiveController>, shards: Router<Shard>) -> Self {
+        let (node, state) = (Arc::clone(&controller.node), controller.node.state());
+        let (broker, disk) = (&state.settings.broker, &*node.world.disk);
+        let governor = Governor::new(request_budget(broker, disk));
+        let fetch_memory = Allowance::new(answer_budget(broker, disk));
+        let apis = Arc::new(Apis::new(Arc::clone(controller), fetch_memory));
+        Self { node, connections: Arc::default(), governor, shards, apis }
+    }
+}
+
+/// Deals connections out to the shards in turn.
+pub(super) async fn accept_on(
+    server: Arc<SocketServer>,
+    name: Arc<str>,
+    listener: Box<dyn world::Listener>,
+) {
+    let mut turn = 0;
+    let clock = Arc::clone(&server.node.world.clock);
+    let dealing = Arc::clone(&server);
+    let serving = accept(listener, &*clock, async move |incoming| {
+        let peer = incoming.peer();
+        let state = dealing.node.state();
+        if let Err(why) = dealing.connections.enter(peer.ip(), &name, &state.settings.broker) {
+            dealing.connections.refuse(why);
+            tracing::warn!(
+                %peer,
+                "connection refused: max.connections or max.connections.per.ip reached"
+            );
+            return;
+        }
+        turn = (turn + 1) % dealing.shards.len();
+        let name = Arc::clone(&name);
+        let server = Arc::clone(&dealing);
+        let job: Job<Shard> = Box::new(move |shard| {
+            spawn_local(serve_on(server, Rc::clone(shard), name, incoming));
+        });
+        dealing.shards.shard(turn).send(job);
+    });
+    let mut stopping = server.node.lifecycle.stopping();
+    tokio::select! {
+        biased;
+        () = until_true(&mut stopping) => {}
+        () = serving => {}
+    }
+}
+
+async fn serve_on(
+    server: Arc<SocketServer>,
+    shard: Rc<Shard>,
+    listener: Arc<str>,
+    incoming: Box<dyn Incoming>,
+) {
+    let peer = incoming.peer();
+    let _left = LeaveOnDrop { server: Arc::clone(&server), peer: peer.ip() };
+    let stream = match incoming.open() {
+        Ok(stream) => stream,
+        Err(error) => {
+            tracing::debug!(%peer, %error, "cannot open the connection");
+            return;
+        }
+    };
+    let is_internal = server.node.state().settings.broker.is_internal(&listener);
+    let accepted = Accepted {
+        stream,
+        governor: if is_internal { server.governor.internal() } else { server.governor.clone() },
+        scratch: Rc::clone(&shard.scratch),
+        limits: limits(&server.node.state().settings.broker, is_internal),
+        stopping: server.node.lifecycle.stopping(),
+    };
+    let context = Context::new(Arc::clone(&server.apis), shard, listener, peer);
+    let end = serve(accepted, &*server.node.world.clock, |frame| api::start(&context, frame)).await;
+    if let Some(broker) = context.heartbeats_of.get() {
+        connection_lost(&server.apis.controller, broker);
+    }
+    let why = match &end {
+        net::End::Client | net::End::Idle => {
+            tracing::trace!(%peer, %end, "connection ended");
+            return;
+        }
+        // Who has left, also in the middle of a frame, was not refused.
+        net::End::Io(error) | net::End::Frame(net::FrameError::Io(error)) => {
+            tracing::debug!(%peer, %error, "connection ended");
+            return;
+        }
+        net::End::SlowFrame => Refusal::SlowFrame,
+        net::End::Refused(_) => Refusal::Request,
+        net::End::Reset(_) => Refusal::Starting,
+        net::End::Frame(net::FrameError::Size { .. }) => Refusal::Frame,
+    };
+    server.connections.refuse(why);
+    tracing::info!(%peer, reason = %end, "connection closed");
+}
+
+/// Counts the connection out, also when its task is dropped.
+struct LeaveOnDrop {
+    server: Arc<SocketServer>,
+    peer: IpAddr,
+}
+
+impl Drop for LeaveOnDrop {
+    fn drop(&mut self) {
+        self.server.connections.leave(self.peer);
+    }
+}
+
+/// Whether brokers ask each other this.
+fn is_of_brokers(key: i16) -> bool {
+    // Followers ask as consumers do, for thousands of partitions at once.
+    BETWEEN_BROKERS.iter().chain(&[ApiKey::Fetch]).any(|known| known.number() == key)
+}
+
+fn limits(broker: &BrokerConfig, is_internal: bool) -> Limits {
+    let idle = u64::try_from(broker.connections_max_idle_ms).unwrap_or(u64::MAX);
+    let frame_bytes_max = usize::try_from(broker.socket_request_max_bytes).unwrap_or(0);
+    Limits {
+        frame_bytes_max: Rc::new(move |key| match is_internal && is_of_brokers(key) {
+            true => frame_bytes_max.max(BROKERS_FRAME_BYTES_MAX),
+            false => frame_bytes_max,
+        }),
+        inflight_max: INFLIGHT_MAX,
+        output_bytes_max: OUTPUT_BYTES_MAX,
+        idle_max: Duration::from_millis(idle),
+        frame_time_max: FRAME_TIME_MAX,
+        linger_max: LINGER_MAX,
+    }
+}

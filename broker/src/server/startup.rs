@@ -1,0 +1,306 @@
+//! Builds the components from the bottom layer up, starts their tasks, and brings the broker into service.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{BrokerConfig, Restore, Settings};
+use engine::BrokerId;
+use storage::LogDir;
+use wire::Uuid;
+use world::tasks::spawn_local;
+use world::{Bucket, World};
+
+use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
+use super::socket_server::{SocketServer, accept_on};
+use super::{Running, STARTING_STEP, StartError, admin_http, failed};
+use crate::controller::ActiveController;
+use crate::controller_client::{
+    BrokerLifecycle, ControllerChannel, RegistrationInfo, give_lease_back, join, stay,
+};
+use crate::data_dir::DataDir;
+use crate::exporter::{Exporter, Groups, follow_groups};
+use crate::lifecycle::Lifecycle;
+use crate::log_manager::LogManager;
+use crate::memory::{Allowance, member_budget};
+use crate::metadata::{AppliedMetadataOffset, Publisher, State};
+use crate::metrics::Metrics;
+use crate::node::Node;
+use crate::peer::PeerConnector;
+use crate::quorum::{Identity, Quorum, QuorumRef};
+use crate::readiness::Readiness;
+use crate::replica_manager::Checkpoints;
+use crate::shard::{Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
+use crate::tier::Tiers;
+use crate::{previous_broker_epoch, replication, tier};
+
+/// How often checkpoint files are brought up to date.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) async fn begin(
+    world: World,
+    settings: Settings,
+    bucket: Option<Arc<dyn Bucket>>,
+    patience: Duration,
+) -> Result<Running, StartError> {
+    let broker = settings.broker.clone();
+
+    let data_dir = take_data_dir(&world, &broker, bucket.as_deref(), patience).await?;
+    let log_dir = LogDir::open(Arc::clone(&world.disk), &data_dir.path)?;
+    let proof = previous_broker_epoch::read(&*world.disk, &data_dir.path, log_dir.was_clean());
+    let incarnation = proof.incarnation.unwrap_or_else(|| incarnation(&world));
+    previous_broker_epoch::begin(&*world.disk, &data_dir.path, proof.epoch, incarnation)
+        .map_err(StartError::Proof)?;
+    let listeners = bind(&world, &broker)?;
+    let http = bind_http(&world, &broker)?;
+    let shard_count = match usize::try_from(broker.num_shards) {
+        Ok(0) | Err(_) => world.tasks.cores().div_ceil(2),
+        Ok(count) => count,
+    };
+    let (node, quorum, quorum_ref) = open_quorum(world, &settings, &data_dir, shard_count).await?;
+    let world = &node.world;
+    let (tiers, carrier) = Tiers::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
+    let metrics = Arc::new(Metrics::new(shard_count, &broker, &*world.clock));
+    let logs = Arc::new(LogManager::new(Arc::clone(&node), metrics, log_dir, shard_count));
+    let membership = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
+    let (inboxes, shards, replicas) = inboxes(shard_count);
+
+    let controller =
+        ActiveController::start(Arc::clone(&node), quorum, quorum_ref, logs.ignores_case);
+    let own = Arc::clone(&membership);
+    controller.spawn_tasks(move || own.longest_session(), replicas.clone());
+    if let Some(carrier) = carrier {
+        start_remote_storage(carrier, &tiers, &controller, &broker);
+    }
+
+    let builder = ShardBuilder {
+        checkpoints: Arc::new(Checkpoints::new(Arc::clone(&logs), replicas.clone())),
+        group_memory: Allowance::new(member_budget(&node.state().settings.broker, &*world.disk)),
+        throttles: Arc::default(),
+        logs,
+        membership,
+        controller,
+        tiers,
+        shards,
+        replicas,
+    };
+    let server = Arc::new(SocketServer::new(&builder.controller, builder.shards.clone()));
+    let http_address = http.as_ref().map(|http| http.local());
+    if let Some(http) = http {
+        start_http(http, &builder, &server);
+    }
+    let (shards, waiting) = start_shards(&builder, inboxes, &server.connections);
+    let addresses = listeners.iter().map(|(name, one)| (name.clone(), one.local())).collect();
+    let who = RegistrationInfo {
+        directory: data_dir.directory,
+        listeners: advertised(world, &broker, &listeners),
+        rack: broker.broker_rack.clone(),
+        previous_epoch: proof.epoch,
+    };
+    for (name, listener) in listeners {
+        spawn_local(accept_on(Arc::clone(&server), name.into(), listener));
+    }
+    tokio::select! {
+        biased;
+        why = failed(&builder.logs) => return Err(StartError::Metadata(why)),
+        entered = come_up(&builder, who, &data_dir.path, waiting) => entered?,
+    }
+    spawn_local(serve(builder.clone()));
+    let ShardBuilder { logs, membership, controller, .. } = builder;
+    let apis = Arc::clone(&server.apis);
+    Ok(Running {
+        node,
+        logs,
+        membership,
+        controller,
+        apis,
+        data_dir,
+        addresses,
+        http_address,
+        shards,
+    })
+}
+
+/// Determines the cluster id and locks the data directory.
+async fn take_data_dir(
+    world: &World,
+    broker: &BrokerConfig,
+    bucket: Option<&dyn Bucket>,
+    patience: Duration,
+) -> Result<DataDir, StartError> {
+    let path = Path::new(&broker.log_dir);
+    check_controller_is_local(world, broker)?;
+    let votes_elsewhere = |voter: &config::QuorumVoter| voter.id != broker.node_id;
+    if broker.controller_quorum_voters.iter().any(votes_elsewhere)
+        && broker.cluster_id.is_none()
+        && broker.tier_restore == Restore::Nothing
+    {
+        return Err(StartError::ClusterId);
+    }
+    let mut cluster_id = broker.cluster_id.clone();
+    if broker.tier_restore != Restore::Nothing && cluster_id.is_none() {
+        let former = tier::former_cluster_id(world, path, bucket).await;
+        cluster_id = former.map_err(StartError::Bucket)?;
+    }
+    Ok(DataDir::take(world, path, BrokerId(broker.node_id), cluster_id.as_deref(), patience)
+        .await?)
+}
+
+/// Opens the metadata log, which provides the node's view of the cluster.
+async fn open_quorum(
+    world: World,
+    settings: &Settings,
+    data_dir: &DataDir,
+    shard_count: usize,
+) -> Result<(Arc<Node>, Quorum, QuorumRef), StartError> {
+    let id = BrokerId(settings.broker.node_id);
+    let cluster_id: Arc<str> = data_dir.cluster_id.as_str().into();
+    let (publisher, states, recent) = Publisher::new(State::new(settings));
+    let identity =
+        Identity { cluster_id: Arc::clone(&cluster_id), node: id, directory: data_dir.directory };
+    let (lifecycle, peers) = (Lifecycle::new(), PeerConnector::new(world.clone(), id));
+    let (folder, not_ready) = (data_dir.metadata(), lifecycle.not_ready.clone());
+    let (quorum, quorum_ref) =
+        Quorum::open(world.clone(), peers.clone(), identity, &folder, publisher, not_ready).await?;
+    let (leaderships, applied) = (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
+    let node =
+        Node { world, id, cluster_id, lifecycle, peers, states, leaderships, applied, recent };
+    Ok((Arc::new(node), quorum, quorum_ref))
+}
+
+fn start_remote_storage(
+    carrier: tier::Carrier,
+    tiers: &Arc<Tiers>,
+    controller: &Arc<ActiveController>,
+    broker: &BrokerConfig,
+) {
+    spawn_local(carrier.run());
+    spawn_local(tier::begin_life(Arc::clone(controller)));
+    spawn_local(tier::collect(Arc::clone(tiers), Arc::clone(controller)));
+    spawn_local(Arc::clone(tiers).yield_room());
+    spawn_local(tier::keep_state(Arc::clone(tiers), Arc::clone(&controller.node)));
+    if broker.tier_restore == Restore::Whole {
+        spawn_local(tier::restore(Arc::clone(tiers), Arc::clone(controller)));
+    } else {
+        // Also where the settings do not say so any more: a read-only copy stays one.
+        spawn_local(tier::mirror(Arc::clone(tiers), Arc::clone(controller)));
+    }
+}
+
+/// Serves the health checks and metrics.
+fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server: &SocketServer) {
+    let ShardBuilder {
+        logs, membership, throttles, controller, tiers, group_memory, shards, ..
+    } = builder.clone();
+    let readiness = Readiness::new(membership, logs.disk_failure.clone(), Arc::clone(&tiers));
+    let exporter = Arc::new(Exporter {
+        node: Arc::clone(&logs.node),
+        metrics: Arc::clone(&logs.metrics),
+        connections: Arc::clone(&server.connections),
+        readiness: Arc::new(readiness),
+        governor: server.governor.clone(),
+        fetch_memory: server.apis.fetch_memory.clone(),
+        groups: Groups::default(),
+        controller,
+        logs,
+        tiers,
+        throttles,
+        shards,
+        group_memory,
+    });
+    spawn_local(admin_http::serve(listener, Arc::clone(&exporter)));
+    spawn_local(follow_groups(exporter));
+}
+
+/// Tells this process from others of the same broker.
+fn incarnation(world: &World) -> Uuid {
+    let mut bytes = [0; 16];
+    world.dice.fill("incarnation", &mut bytes);
+    Uuid(bytes)
+}
+
+/// Registers the broker, opens the logs that it then has, and waits until it is let in.
+async fn come_up(
+    builder: &ShardBuilder,
+    who: RegistrationInfo,
+    data_dir: &Path,
+    waiting: Vec<Waiting>,
+) -> Result<(), StartError> {
+    let ShardBuilder { logs, membership, controller, checkpoints, replicas, .. } = builder;
+    let node = &logs.node;
+    let channel = ControllerChannel::new(controller);
+    let epoch = join(membership, &channel, &who).await;
+    // The state in which it is registered holds all topics that it can have logs of.
+    let state = registered(node, epoch).await;
+    logs.prepare(&state).await?;
+    load_shards(&state, waiting).await.ok_or(StartError::Shard)?;
+    replication::give_up_at_start(membership, replicas, &channel).await;
+    previous_broker_epoch::keep(&*node.world.disk, data_dir, epoch).map_err(StartError::Proof)?;
+    logs.log_dir.trust();
+    spawn_local(checkpoint_now_and_then(Arc::clone(logs), Arc::clone(checkpoints)));
+    membership.serve();
+    spawn_local(stay(
+        Arc::clone(membership),
+        channel,
+        who,
+        data_dir.to_owned(),
+        logs.disk_failure.clone(),
+    ));
+    admitted(membership).await;
+    Ok(())
+}
+
+/// The first state in which this broker is registered with `epoch`.
+async fn registered(node: &Arc<Node>, epoch: i64) -> Arc<State> {
+    let mut states = node.states();
+    loop {
+        let state = Arc::clone(&states.borrow_and_update());
+        if state.image.broker(node.id).is_some_and(|broker| broker.epoch >= epoch) {
+            return state;
+        }
+        if states.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+/// Waits until the controller lets this broker lead.
+async fn admitted(membership: &BrokerLifecycle) {
+    let mut standing = membership.standing();
+    while !standing.borrow_and_update().is_unfenced {
+        if standing.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Serves clients once the groups of what this broker leads by now are read.
+async fn serve(builder: ShardBuilder) {
+    let ShardBuilder { logs, membership, controller, shards, .. } = builder;
+    let node = &logs.node;
+    node.applied.reached(node.state().version).await;
+    for index in 0..shards.len() {
+        let is_loaded = |shard: &Rc<Shard>| shard.coordinator.is_loaded();
+        while shards.shard(index).call(is_loaded).await == Some(false)
+            && logs.disk_failure.why().is_none()
+        {
+            node.world.clock.sleep(STARTING_STEP).await;
+        }
+    }
+    node.lifecycle.set_ready();
+    give_lease_back(&membership, &ControllerChannel::new(&controller)).await;
+}
+
+async fn checkpoint_now_and_then(logs: Arc<LogManager>, checkpoints: Arc<Checkpoints>) {
+    let node = &logs.node;
+    loop {
+        node.world.clock.sleep(CHECKPOINT_INTERVAL).await;
+        logs.log_dir.breathe();
+        if let Err(error) = checkpoints.write().await
+            && !node.lifecycle.is_stopping()
+        {
+            tracing::warn!(%error, "cannot write checkpoints: a restart will take longer");
+        }
+    }
+}

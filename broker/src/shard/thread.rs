@@ -1,0 +1,181 @@
+//! A shard's thread: it serves connections at once, loads its logs when the metadata is known, and closes them
+//! at shutdown.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::Checkpoint;
+use tokio::sync::{mpsc, oneshot};
+use world::clock::LocalFuture;
+use world::tasks::{ShardHandle, spawn_local};
+
+use super::{Shard, ShardBuilder};
+use crate::controller::ActiveController;
+use crate::controller_client::ControllerChannel;
+use crate::log_manager::strays;
+use crate::metadata::State;
+use crate::net::{ConnectionQuotas, until_true};
+use crate::replica_manager::ReplicaManager;
+use crate::router::{Job, Router};
+use crate::{replication, tier};
+
+/// Shards that run: when they end, and what they then say of their logs.
+pub(crate) type Started = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
+
+/// A shard that serves connections and has yet to open its logs.
+pub(crate) struct Waiting {
+    begin: oneshot::Sender<Arc<State>>,
+    loaded: oneshot::Receiver<()>,
+}
+
+/// A job in a shard's inbox.
+pub(crate) enum Message {
+    Shard(Job<Shard>),
+    Replicas(Job<ReplicaManager>),
+}
+
+impl Message {
+    fn run(self, shard: &Rc<Shard>) {
+        match self {
+            Self::Shard(job) => job(shard),
+            Self::Replicas(job) => job(&shard.replicas),
+        }
+    }
+}
+
+pub(crate) type Inbox = mpsc::UnboundedReceiver<Message>;
+
+/// Creates an inbox for each shard, and the routers that send to them.
+#[expect(clippy::disallowed_methods, reason = "bounded by the requests in flight (ADR 0006)")]
+pub(crate) fn inboxes(count: usize) -> (Vec<Inbox>, Router<Shard>, Router<ReplicaManager>) {
+    let (senders, inboxes): (Vec<_>, _) = (0..count).map(|_| mpsc::unbounded_channel()).unzip();
+    (inboxes, Router::new(&senders, Message::Shard), Router::new(&senders, Message::Replicas))
+}
+
+/// Starts all shards of a broker.
+pub(crate) fn start_shards(
+    builder: &ShardBuilder,
+    inboxes: Vec<Inbox>,
+    connections: &Arc<ConnectionQuotas>,
+) -> (Started, Vec<Waiting>) {
+    let tasks = &builder.logs.node.world.tasks;
+    let mut started = Vec::new();
+    let mut waiting = Vec::new();
+    for (index, inbox) in inboxes.into_iter().enumerate() {
+        let (begin, begun) = oneshot::channel();
+        let (tell, loaded) = oneshot::channel();
+        let (close, closed) = oneshot::channel();
+        let (builder, connections) = (builder.clone(), Arc::clone(connections));
+        let main: Box<dyn FnOnce() -> LocalFuture<()> + Send> = Box::new(move || {
+            Box::pin(run_shard(index, builder, connections, inbox, (begun, tell), close))
+        });
+        started.push((tasks.start_shard(format!("shard-{index}"), main), closed));
+        waiting.push(Waiting { begin, loaded });
+    }
+    (started, waiting)
+}
+
+/// Has every shard load its logs. Returns `None` if a shard has exited.
+pub(crate) async fn load_shards(state: &Arc<State>, waiting: Vec<Waiting>) -> Option<()> {
+    let mut loading = Vec::new();
+    for Waiting { begin, loaded } in waiting {
+        begin.send(Arc::clone(state)).ok()?;
+        loading.push(loaded);
+    }
+    for loaded in loading {
+        loaded.await.ok()?;
+    }
+    Some(())
+}
+
+/// Lives until the broker is stopped, or killed.
+async fn run_shard(
+    index: usize,
+    builder: ShardBuilder,
+    connections: Arc<ConnectionQuotas>,
+    inbox: Inbox,
+    loading: (oneshot::Receiver<Arc<State>>, oneshot::Sender<()>),
+    closed: oneshot::Sender<Vec<Checkpoint>>,
+) {
+    let mut killed = builder.logs.node.lifecycle.killed();
+    tokio::select! {
+        biased;
+        () = until_true(&mut killed) => {}
+        () = live_shard(index, builder, connections, inbox, loading, closed) => {}
+    }
+}
+
+async fn live_shard(
+    index: usize,
+    builder: ShardBuilder,
+    connections: Arc<ConnectionQuotas>,
+    mut inbox: Inbox,
+    (begun, loaded): (oneshot::Receiver<Arc<State>>, oneshot::Sender<()>),
+    closed: oneshot::Sender<Vec<Checkpoint>>,
+) {
+    let controller = Arc::clone(&builder.controller);
+    let shard = builder.build(index);
+    let loading = Rc::clone(&shard);
+    spawn_local(async move {
+        // Nobody begins if the broker does not start.
+        if let Ok(state) = begun.await {
+            load_shard(&loading, &controller, state).await;
+            let _ = loaded.send(());
+        }
+    });
+    let mut stopping = shard.replicas.node.lifecycle.stopping();
+    loop {
+        tokio::select! {
+            biased;
+            job = inbox.recv() => match job {
+                Some(job) => job.run(&shard),
+                None => break,
+            },
+            () = until_true(&mut stopping) => break,
+        }
+    }
+    drain(&shard, &connections, &mut inbox).await;
+    shard.coordinator.close();
+    shard.replication.close();
+    let _ = closed.send(shard.replicas.close().await);
+}
+
+/// Opens the shard's logs and begins what goes on beside requests.
+async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state: Arc<State>) {
+    let replicas = &shard.replicas;
+    replicas.load(&state).await;
+    spawn_local(Rc::clone(replicas).write_rounds());
+    spawn_local(Rc::clone(replicas).flush_now_and_then());
+    spawn_local(Rc::clone(replicas).housekeep());
+    spawn_local(Rc::clone(replicas).compact_now_and_then());
+    spawn_local(replication::propose_changes(
+        Rc::clone(replicas),
+        ControllerChannel::new(controller),
+    ));
+    spawn_local(replication::replace_damaged(
+        Rc::clone(replicas),
+        ControllerChannel::new(controller),
+    ));
+    spawn_local(tier::tend(Rc::clone(&shard.remote_log)));
+    spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
+    spawn_local(Rc::clone(replicas).apply_metadata(state));
+    if replicas.index == 0 {
+        spawn_local(strays::tend(Arc::clone(&replicas.logs)));
+    }
+}
+
+/// Lets requests that run come to their end, for a bounded time.
+async fn drain(shard: &Rc<Shard>, connections: &ConnectionQuotas, inbox: &mut Inbox) {
+    const STEP: Duration = Duration::from_millis(10);
+    let clock = &shard.replicas.node.world.clock;
+    let bound = shard.replicas.node.state().settings.broker.shutdown_timeout_ms;
+    let deadline = clock.tick() + Duration::from_millis(bound.unsigned_abs());
+    while connections.open() > 0 && clock.tick() < deadline {
+        tokio::select! {
+            biased;
+            job = inbox.recv() => if let Some(job) = job { job.run(shard) },
+            () = clock.sleep(STEP) => {}
+        }
+    }
+}
