@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use wire::{ApiKey, ErrorCode, Response};
 
-use super::context::Call;
+use super::context::RequestContext;
 use super::{CONTROLLER, encode, number};
 use crate::metrics::Failure;
 use crate::net::Reply;
@@ -15,7 +15,13 @@ use crate::trace::{self, Outcome, Span};
 const WAITING_FOR_OTHERS: [ApiKey; 4] =
     [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::FetchMetadata, ApiKey::WatchMetadata];
 
-impl Call {
+impl RequestContext {
+    /// Counts the request as invalid and closes its connection.
+    pub(super) fn reject(&self, reason: String) -> Reply {
+        self.replicas().counts().requests.failed(self.key, Failure::Unreadable);
+        Reply::Close(reason)
+    }
+
     /// The answer as the connection sends it. For so long its request `waited` for what is not there yet.
     pub(super) fn answer<R: Response + Codes>(&self, response: &R, waited: Duration) -> Reply {
         let is_not_it = |code: i16| code == number(ErrorCode::NotController);

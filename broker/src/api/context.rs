@@ -47,7 +47,7 @@ impl Apis {
 }
 
 /// One client connection, as its handlers see it.
-pub(crate) struct Context {
+pub(crate) struct ConnectionContext {
     pub(super) apis: Arc<Apis>,
     /// The shard that serves the connection.
     pub(crate) shard: Rc<Shard>,
@@ -55,6 +55,8 @@ pub(crate) struct Context {
     pub(crate) listener: Arc<str>,
     /// Where the client is.
     pub(crate) peer: SocketAddr,
+    /// Whether another broker forwarded the request in an Envelope.
+    pub(super) is_forwarded: bool,
     /// The broker whose heartbeats come by this connection.
     pub(crate) heartbeats_of: Cell<Option<BrokerId>>,
     /// What the client runs, once it has said so.
@@ -65,23 +67,24 @@ pub(crate) struct Context {
     pub(crate) awaited: RefCell<Awaited>,
 }
 
-impl Context {
+impl ConnectionContext {
     pub(crate) fn new(
         apis: Arc<Apis>,
         shard: Rc<Shard>,
         listener: Arc<str>,
         peer: SocketAddr,
-    ) -> Rc<Self> {
-        Rc::new(Self {
+    ) -> Self {
+        Self {
             apis,
             shard,
             listener,
             peer,
+            is_forwarded: false,
             heartbeats_of: Cell::new(None),
             client: OnceCell::new(),
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
-        })
+        }
     }
 
     /// The context of a forwarded request, whose client has this IPv4 or IPv6 address.
@@ -90,14 +93,21 @@ impl Context {
             .map(IpAddr::from)
             .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
         let peer = ip.map_or(self.peer, |ip| SocketAddr::new(ip, 0));
-        Self::new(Arc::clone(&self.apis), Rc::clone(&self.shard), Arc::clone(&self.listener), peer)
+        let (apis, shard) = (Arc::clone(&self.apis), Rc::clone(&self.shard));
+        let context = Self::new(apis, shard, Arc::clone(&self.listener), peer);
+        Rc::new(Self { is_forwarded: true, ..context })
+    }
+
+    /// Whether the client is trusted as a broker or an administrator, which depends on its listener.
+    pub(super) fn is_privileged(&self) -> bool {
+        self.shard.replicas.node.state().settings.broker.is_internal(&self.listener)
     }
 }
 
 /// One request.
 #[derive(Clone)]
-pub(crate) struct Call {
-    pub(crate) context: Rc<Context>,
+pub(crate) struct RequestContext {
+    pub(crate) context: Rc<ConnectionContext>,
     pub(crate) key: ApiKey,
     /// The version of request and response.
     pub(crate) version: i16,
@@ -112,7 +122,7 @@ pub(crate) struct Call {
     pub(crate) parent_id: Option<u64>,
 }
 
-impl Call {
+impl RequestContext {
     pub(crate) fn shard(&self) -> &Rc<Shard> {
         &self.context.shard
     }

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use client::trace;
 use wire::{EnvelopeRequest, EnvelopeResponse, ErrorCode};
 
-use super::context::Call;
+use super::context::RequestContext;
 use super::{Body, dispatch, number};
 use crate::net::Reply;
 
@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Has the active controller answer a request, whichever node that is.
-pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
+pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
     let shard = Rc::clone(call.shard());
     let clock = &shard.replicas.node.world.clock;
     let deadline = clock.tick() + PATIENCE;
@@ -41,7 +41,7 @@ pub(super) async fn to_controller(call: Call, body: Body) -> Reply {
         let problem = if is_here {
             // A copy, for it may have to go elsewhere: such requests are small.
             let body = Body { frame: BytesMut::from(&*request.request_data), at };
-            match dispatch(call.clone(), call.key, body).await {
+            match dispatch(call.clone(), body).await {
                 Reply::NotController => ErrorCode::NotController.name().to_owned(),
                 answered => return answered,
             }

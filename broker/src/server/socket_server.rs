@@ -10,7 +10,7 @@ use wire::ApiKey;
 use world::Incoming;
 use world::tasks::spawn_local;
 
-use crate::api::{self, Apis, BETWEEN_BROKERS, Context};
+use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
 use crate::memory::{Allowance, Governor, answer_budget, request_budget};
 use crate::net::{self, Accepted, ConnectionQuotas, Limits, Refusal, accept, serve, until_true};
@@ -113,7 +113,7 @@ async fn serve_on(
         limits: limits(&server.node.state().settings.broker, is_internal),
         stopping: server.node.lifecycle.stopping(),
     };
-    let context = Context::new(Arc::clone(&server.apis), shard, listener, peer);
+    let context = Rc::new(ConnectionContext::new(Arc::clone(&server.apis), shard, listener, peer));
     let end = serve(accepted, &*server.node.world.clock, |frame| api::start(&context, frame)).await;
     if let Some(broker) = context.heartbeats_of.get() {
         connection_lost(&server.apis.controller, broker);

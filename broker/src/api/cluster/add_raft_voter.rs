@@ -4,12 +4,15 @@
 use engine::BrokerId;
 use wire::{AddRaftVoterRequest, AddRaftVoterResponse, ErrorCode};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::errors::KafkaCode;
 use crate::quorum::VoterChange;
 
-pub(crate) async fn handle(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: AddRaftVoterRequest,
+) -> AddRaftVoterResponse {
     let refused = |code: ErrorCode, why: &dyn std::fmt::Display| AddRaftVoterResponse {
         error_code: number(code),
         error_message: text(&why),

@@ -3,11 +3,11 @@
 
 use wire::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
     request.answer(call.controller()).await

@@ -3,9 +3,12 @@
 
 use wire::{AlterPartitionRequest, AlterPartitionResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
-pub(crate) async fn handle(call: Call, request: AlterPartitionRequest) -> AlterPartitionResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: AlterPartitionRequest,
+) -> AlterPartitionResponse {
     request.answer(call.controller()).await
 }

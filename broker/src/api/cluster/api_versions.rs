@@ -5,14 +5,17 @@ use engine::metadata::{FEATURES, Feature};
 use wire::api_versions::response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use wire::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{SERVED, advertised, encode, number};
 use crate::net::Reply;
 
 /// From here on, clients read a feature whose least level is 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
 
-pub(crate) async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let refused = |code| ApiVersionsResponse { error_code: number(code), ..Default::default() };
     let is_named = is_software_name(&request.client_software_name)
         && is_software_name(&request.client_software_version);
@@ -46,7 +49,7 @@ pub(crate) async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersio
 
 /// What a client is told that asks at a version from the future: which versions it may ask at, in the
 /// encoding of version 0.
-pub(crate) fn unsupported(call: &Call) -> Reply {
+pub(crate) fn unsupported(call: &RequestContext) -> Reply {
     let response = ApiVersionsResponse {
         error_code: number(ErrorCode::UnsupportedVersion),
         api_keys: vec![told(ApiKey::ApiVersions)],

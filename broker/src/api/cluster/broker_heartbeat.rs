@@ -4,10 +4,13 @@
 use engine::BrokerId;
 use wire::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
-pub(crate) async fn handle(call: Call, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: BrokerHeartbeatRequest,
+) -> BrokerHeartbeatResponse {
     call.context.heartbeats_of.set(Some(BrokerId(request.broker_id)));
     request.answer(call.controller()).await
 }

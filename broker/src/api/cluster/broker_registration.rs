@@ -3,11 +3,11 @@
 
 use wire::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     request.answer(call.controller()).await

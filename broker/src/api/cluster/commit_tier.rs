@@ -3,9 +3,9 @@
 
 use wire::{CommitTierRequest, CommitTierResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
-pub(crate) async fn handle(call: Call, request: CommitTierRequest) -> CommitTierResponse {
+pub(crate) async fn handle(call: RequestContext, request: CommitTierRequest) -> CommitTierResponse {
     request.answer(call.controller()).await
 }

@@ -3,7 +3,7 @@
 use wire::describe_cluster::response::DescribeClusterBroker;
 use wire::{DescribeClusterRequest, DescribeClusterResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use super::operations;
 
@@ -11,7 +11,10 @@ use super::operations;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(crate) async fn handle(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
     let refused = |code, message: String| DescribeClusterResponse {
         error_code: number(code),
         error_message: text(&message),

@@ -10,7 +10,7 @@ use engine::metadata::{Broker, Controller, Decision};
 use wire::describe_quorum::response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use wire::{DescribeQuorumRequest, DescribeQuorumResponse, ErrorCode, Str, Uuid};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::metadata::State;
 use crate::quorum::{Progress, VoterProgress};
@@ -21,7 +21,10 @@ const METADATA_PARTITION: i32 = 0;
 /// From here on disks and addresses of voters are told (KIP-853).
 const NODES_SINCE: i16 = 2;
 
-pub(crate) async fn handle(call: Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
     let refused = |why: &dyn std::fmt::Display| DescribeQuorumResponse {
         error_code: number(ErrorCode::NotLeaderOrFollower),
         error_message: text(&why),
@@ -87,7 +90,7 @@ fn describe(progress: &Progress, now_ms: i64, tells_disks: bool) -> PartitionDat
 }
 
 /// The nodes without a vote; only the leader knows them.
-fn observers(call: &Call, progress: &Progress, tells_disks: bool) -> Vec<ReplicaState> {
+fn observers(call: &RequestContext, progress: &Progress, tells_disks: bool) -> Vec<ReplicaState> {
     if progress.leader != Some(call.node().id) {
         return Vec::new();
     }

@@ -10,7 +10,7 @@ use wire::describe_topic_partitions::response::{
 };
 use wire::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::operations;
 
@@ -18,7 +18,7 @@ use super::operations;
 const PAGE_MAX: i32 = 2000;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let state = call.state();

@@ -4,16 +4,16 @@
 use bytes::BytesMut;
 use wire::{EnvelopeRequest, EnvelopeResponse, ErrorCode};
 
-use super::super::context::Call;
-use super::super::{forward, start_here};
+use super::super::context::RequestContext;
+use super::super::{forward, start};
 use crate::net::Reply;
 
-pub(crate) async fn handle(call: Call, request: EnvelopeRequest) -> EnvelopeResponse {
+pub(crate) async fn handle(call: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
     if !call.node().leadership().is_me {
         return forward::refused(ErrorCode::NotController);
     }
     let context = call.context.on_behalf_of(&request.client_host_address);
-    match start_here(&context, BytesMut::from(&*request.request_data)).await {
+    match start(&context, BytesMut::from(&*request.request_data)).await {
         Reply::Send(pieces) => EnvelopeResponse {
             response_data: Some(forward::unframed(pieces)),
             ..Default::default()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use wire::fetch_metadata::response::MetadataEntry;
 use wire::{ErrorCode, FetchMetadataRequest, FetchMetadataResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::net::until_true;
 use crate::node::Node;
@@ -16,7 +16,10 @@ use crate::node::Node;
 /// How long an answer may wait for a decision, whatever is asked.
 const WAIT_MS_MAX: i32 = 5_000;
 
-pub(crate) async fn handle(call: Call, request: FetchMetadataRequest) -> FetchMetadataResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: FetchMetadataRequest,
+) -> FetchMetadataResponse {
     let node = Arc::clone(call.node());
     if *request.cluster_id != *node.cluster_id {
         return FetchMetadataResponse {

@@ -4,7 +4,7 @@ use engine::metadata::Resource;
 use wire::list_config_resources::response::ConfigResource;
 use wire::{ErrorCode, ListConfigResourcesRequest, ListConfigResourcesResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 
 const TOPIC: i8 = 2;
@@ -14,7 +14,7 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
     let wanted = if call.version == 0 { vec![CLIENT_METRICS] } else { request.resource_types };

@@ -12,7 +12,7 @@ use wire::metadata::response::{
 };
 use wire::{ErrorCode, MetadataRequest, MetadataResponse, Str, Uuid};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::super::topics::auto_create;
 use super::operations;
@@ -61,7 +61,7 @@ struct Told<'s> {
     version: i16,
 }
 
-pub(crate) async fn handle(call: Call, request: MetadataRequest) -> MetadataResponse {
+pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> MetadataResponse {
     let operations =
         operations::if_asked(request.include_topic_authorized_operations, operations::TOPIC);
     let wanted = Wanted::read(request.topics, call.version);
@@ -104,7 +104,7 @@ pub(crate) async fn handle(call: Call, request: MetadataRequest) -> MetadataResp
     }
 }
 
-fn live_brokers(call: &Call, state: &State) -> Vec<MetadataResponseBroker> {
+fn live_brokers(call: &RequestContext, state: &State) -> Vec<MetadataResponseBroker> {
     let brokers = state.image.live_brokers().filter_map(|(id, broker)| {
         let (host, port) = call.address_of(broker)?;
         Some(MetadataResponseBroker {
@@ -119,7 +119,10 @@ fn live_brokers(call: &Call, state: &State) -> Vec<MetadataResponseBroker> {
 }
 
 /// Creates the topics that are not there, if the broker allows it. Returns what to say of those that could not be.
-async fn create_missing(call: &Call, names: &BTreeSet<Str>) -> BTreeMap<String, ErrorCode> {
+async fn create_missing(
+    call: &RequestContext,
+    names: &BTreeSet<Str>,
+) -> BTreeMap<String, ErrorCode> {
     let state = call.state();
     let missing: Vec<String> = names
         .iter()

@@ -2,8 +2,11 @@
 
 use wire::{QuorumMessageRequest, QuorumMessageResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 
-pub(crate) async fn handle(call: Call, request: QuorumMessageRequest) -> QuorumMessageResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: QuorumMessageRequest,
+) -> QuorumMessageResponse {
     call.controller().quorum.deliver(request).await
 }

@@ -4,12 +4,15 @@
 use engine::BrokerId;
 use wire::{ErrorCode, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::errors::KafkaCode;
 use crate::quorum::VoterChange;
 
-pub(crate) async fn handle(call: Call, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: RemoveRaftVoterRequest,
+) -> RemoveRaftVoterResponse {
     let refused = |code: ErrorCode, why: &dyn std::fmt::Display| RemoveRaftVoterResponse {
         error_code: number(code),
         error_message: text(&why),

@@ -4,12 +4,12 @@ use engine::BrokerId;
 use engine::metadata::UnregisterBrokerError;
 use wire::{ErrorCode, Str, UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     let id = BrokerId(request.broker_id);

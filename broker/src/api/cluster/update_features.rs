@@ -6,7 +6,7 @@ use wire::update_features::request::FeatureUpdateKey;
 use wire::update_features::response::UpdatableFeatureResult;
 use wire::{ErrorCode, Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::errors::KafkaCode;
 
@@ -15,7 +15,10 @@ const TYPES_SINCE: i16 = 1;
 /// From here on there are no results per feature.
 const NO_RESULTS_SINCE: i16 = 2;
 
-pub(crate) async fn handle(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: UpdateFeaturesRequest,
+) -> UpdateFeaturesResponse {
     let refused = |code: ErrorCode, why: &dyn std::fmt::Display| UpdateFeaturesResponse {
         error_code: number(code),
         error_message: text(&why),

@@ -11,7 +11,7 @@ use engine::metadata::{Resource, Topic, is_internal};
 use wire::delete_records::response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use wire::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::owners::ask_owners;
 use crate::errors::KafkaCode;
@@ -22,7 +22,10 @@ use crate::replica_manager::ReplicaManager;
 /// Between two looks at whether the followers have moved their start.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(5);
 
-pub(crate) async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
     let state = call.state();
     let mut asks = Vec::new();
     let mut refused = Vec::new();
@@ -87,7 +90,7 @@ fn forbidden(state: &State, topic: &Topic) -> Option<ErrorCode> {
 
 /// Waits until all replicas in sync begin where the leaders do; those that do not in time are refused.
 async fn until_all_follow(
-    call: &Call,
+    call: &RequestContext,
     ids: &[PartitionId],
     advanced: &mut [Result<i64, ErrorCode>],
     limit: Duration,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use wire::describe_producers::response::{PartitionResponse, ProducerState, TopicResponse};
 use wire::{DescribeProducersRequest, DescribeProducersResponse, ErrorCode, Str, Uuid};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::owners::ask_owners;
 use crate::errors::KafkaCode;
@@ -14,7 +14,7 @@ use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     // A partition that is named repeatedly is described once, which bounds the response.

@@ -24,7 +24,7 @@ use engine::session::{FetchPlan, FetchSessions, Outcome, PartitionKey, TopicKey}
 use wire::fetch::response::{FetchableTopicResponse, NodeEndpoint, PartitionData};
 use wire::{ErrorCode, FetchResponse, Str, Uuid};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{Body, reject};
 use super::fetch_request::{Terms, read_request};
 use super::leader_hint::Leaders;
@@ -39,7 +39,7 @@ use crate::shard::Shard;
 /// Answers name leaders, with their addresses, from here on (KIP-951).
 const HINTS_SINCE: i16 = 16;
 
-pub(crate) async fn handle(call: Call, body: Body) -> Reply {
+pub(crate) async fn handle(call: RequestContext, body: Body) -> Reply {
     let (terms, session) = match read_request(&call, &body) {
         Ok(read) => read,
         Err(reason) => return reject(&call, reason).await,
@@ -79,7 +79,7 @@ impl AsRef<[u8]> for Last {
     }
 }
 
-fn draw_session_id(call: &Call) -> i32 {
+fn draw_session_id(call: &RequestContext) -> i32 {
     let dice = call.node().world.dice.next_u64("fetch-session");
     i32::try_from(dice >> 33).expect("31 bits")
 }
@@ -93,7 +93,7 @@ fn look_at(sessions: &mut FetchSessions, session_id: i32, news: &DirtyPartitions
 
 /// Adds to `waited` the time in which there was nothing to do.
 async fn fetch(
-    call: &Call,
+    call: &RequestContext,
     mut plan: FetchPlan,
     fresh_id: i32,
     terms: &Terms,
@@ -156,7 +156,12 @@ async fn fetch(
 }
 
 /// Whether a follower does not know yet what consumers wait for that read from it.
-fn has_later_marks(call: &Call, plan: &FetchPlan, found: &[LogReadResult], terms: &Terms) -> bool {
+fn has_later_marks(
+    call: &RequestContext,
+    plan: &FetchPlan,
+    found: &[LogReadResult],
+    terms: &Terms,
+) -> bool {
     let has_far_readers =
         || call.state().settings.broker.replica_selector == ReplicaSelector::RackAware;
     if !terms.reader.is_replica() || !has_far_readers() {
@@ -191,7 +196,7 @@ fn resolve(state: &State, plan: &FetchPlan) -> (Vec<PartitionRead>, Vec<LogReadR
 }
 
 async fn finish(
-    call: &Call,
+    call: &RequestContext,
     plan: FetchPlan,
     fresh_id: i32,
     mut found: Vec<LogReadResult>,

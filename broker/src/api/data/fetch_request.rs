@@ -9,7 +9,7 @@ use wire::visit::TopicRef;
 use wire::visit::fetch::Fetch;
 
 use super::super::Body;
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::log_reader::Reader;
 
 /// From here on consumers say where they are, and may be sent to followers (KIP-392).
@@ -24,7 +24,10 @@ pub(super) struct Terms {
 }
 
 /// Reads a request. What is wrong with it ends its connection.
-pub(super) fn read_request(call: &Call, body: &Body) -> Result<(Terms, SessionRequest), String> {
+pub(super) fn read_request(
+    call: &RequestContext,
+    body: &Body,
+) -> Result<(Terms, SessionRequest), String> {
     let request = Fetch::parse(&body.frame, body.at, call.version)
         .map_err(|error| format!("cannot read FetchRequest v{}: {error}", call.version))?;
     let unsigned = |value: i32| usize::try_from(value).unwrap_or(0);

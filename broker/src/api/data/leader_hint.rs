@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use engine::BrokerId;
 use wire::{ErrorCode, Str, Uuid};
 
-use super::super::context::{Call, topic_by};
+use super::super::context::{RequestContext, topic_by};
 use super::super::number;
 
 /// Who leads, and under which epoch.
@@ -24,7 +24,7 @@ impl Leaders {
     /// known to lead.
     pub(super) fn hint(
         &mut self,
-        call: &Call,
+        call: &RequestContext,
         (name, id, index): (&str, Uuid, i32),
         error_code: i16,
     ) -> Option<Hint> {

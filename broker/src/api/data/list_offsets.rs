@@ -14,7 +14,7 @@ use wire::list_offsets::response::{ListOffsetsPartitionResponse, ListOffsetsTopi
 use wire::{ErrorCode, ListOffsetsRequest, ListOffsetsResponse};
 use world::tasks::{Pool, blocking};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::owners::ask_owners;
 use crate::errors::KafkaCode;
@@ -110,7 +110,10 @@ impl Offset {
     const NONE: Self = Self { timestamp: -1, offset: -1, leader_epoch: -1 };
 }
 
-pub(crate) async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
     let state = call.state();
     let visible = Visible::of(&request);
     let mut times: BTreeMap<(&str, i32), usize> = BTreeMap::new();
@@ -161,7 +164,7 @@ pub(crate) async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffse
 
 /// The answers, in the order of `asks`. What has to be searched for is, some at a time.
 pub(super) async fn look_up(
-    call: &Call,
+    call: &RequestContext,
     asks: Vec<(PartitionId, Ask)>,
 ) -> Vec<Result<Offset, ErrorCode>> {
     let found = ask_owners(call, asks, ask_here).await;
@@ -227,7 +230,7 @@ fn at(partition: &Partition, offset: i64) -> Found {
     Found::Here(Offset { offset, leader_epoch, ..Offset::NONE })
 }
 
-async fn settle(call: &Call, found: Found) -> Result<Offset, ErrorCode> {
+async fn settle(call: &RequestContext, found: Found) -> Result<Offset, ErrorCode> {
     let (id, search, tiered, visible_end, is_whole) = match found {
         Found::Here(offset) => return Ok(offset),
         Found::Search { id, search, tiered, visible_end, is_whole } => {
@@ -258,7 +261,7 @@ async fn settle(call: &Call, found: Found) -> Result<Offset, ErrorCode> {
 }
 
 async fn search_here(
-    call: &Call,
+    call: &RequestContext,
     id: PartitionId,
     search: TimestampSearch,
 ) -> Result<Option<TimestampFound>, ErrorCode> {

@@ -7,12 +7,15 @@ use wire::list_timestamps::response::{
 };
 use wire::{ErrorCode, ListTimestampsRequest, ListTimestampsResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::list_offsets::{Ask, Question, Visible, look_up};
 use crate::ids::PartitionId;
 
-pub(crate) async fn handle(call: Call, request: ListTimestampsRequest) -> ListTimestampsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ListTimestampsRequest,
+) -> ListTimestampsResponse {
     let state = call.state();
     let mut asks = Vec::new();
     for topic in &request.topics {

@@ -7,7 +7,7 @@ use engine::LeaderEpoch;
 use wire::offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use wire::{ErrorCode, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::owners::ask_owners;
 use crate::errors::KafkaCode;
@@ -24,7 +24,7 @@ struct Ask {
 type Found = Result<Option<(LeaderEpoch, i64)>, ErrorCode>;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let state = call.state();

@@ -2,14 +2,14 @@
 
 use std::rc::Rc;
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::ids::PartitionId;
 use crate::replica_manager::ReplicaManager;
 
 /// Runs `work` for each partition on the shard that owns it. The answers come in the order of `asks`;
 /// `None` where the shard has ended.
 pub(super) async fn ask_owners<T, R>(
-    call: &Call,
+    call: &RequestContext,
     asks: Vec<(PartitionId, T)>,
     work: impl Fn(&Rc<ReplicaManager>, PartitionId, T) -> R + Clone + Send + 'static,
 ) -> Vec<Option<R>>

@@ -21,7 +21,7 @@ use wire::visit::TopicRef;
 use wire::visit::produce::Produce;
 use wire::{ErrorCode, ProduceResponse, Str, Uuid};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{Body, number, reject, text};
 use super::leader_hint::Leaders;
 use crate::errors::KafkaCode;
@@ -92,7 +92,7 @@ struct Part {
 
 /// Hands the batches over before it returns: those of a later request come behind them. What is left to
 /// do later is to wait and to answer.
-pub(crate) fn handle(call: Call, body: Body) -> impl Future<Output = Reply> {
+pub(crate) fn handle(call: RequestContext, body: Body) -> impl Future<Output = Reply> {
     let begun = begin(&call, body);
     async move {
         match begun {
@@ -111,7 +111,7 @@ struct Begun {
     parts: Vec<Part>,
 }
 
-fn begin(call: &Call, body: Body) -> Result<Begun, String> {
+fn begin(call: &RequestContext, body: Body) -> Result<Begun, String> {
     let Body { mut frame, at } = body;
     let (acks, timeout_ms, wanted) = read(call, &frame, at)?;
     let mut parts = Vec::with_capacity(wanted.len());
@@ -144,7 +144,7 @@ struct Wanted {
     target: Result<PartitionId, ErrorCode>,
 }
 
-fn read(call: &Call, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>), String> {
+fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>), String> {
     let request = Produce::parse(frame, at, call.version)
         .map_err(|error| format!("cannot read ProduceRequest v{}: {error}", call.version))?;
     let valid_acks = matches!(request.acks, -1..=1);
@@ -203,7 +203,7 @@ fn read(call: &Call, frame: &[u8], at: usize) -> Result<(i16, i32, Vec<Wanted>),
 }
 
 fn append(
-    call: &Call,
+    call: &RequestContext,
     target: PartitionId,
     batch: BytesMut,
     acks: i16,
@@ -212,7 +212,7 @@ fn append(
     call.replicas().route_append(target, batch, Origin::Client, acks)
 }
 
-async fn answer(call: Call, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {
+async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {
     let _waiting = call.replicas().counts().producing.enter();
     let mut responses: Vec<TopicProduceResponse> = Vec::new();
     let mut leaders = Leaders::default();
@@ -279,7 +279,7 @@ async fn answer(call: Call, parts: Vec<Part>, acks: i16, timeout: Duration) -> R
 
 /// How an append ended; `None` when the client's patience did first. The append itself goes on.
 async fn wait(
-    call: &Call,
+    call: &RequestContext,
     told: oneshot::Receiver<AppendOutcome>,
     deadline: Option<Duration>,
 ) -> Option<AppendOutcome> {

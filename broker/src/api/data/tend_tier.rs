@@ -6,7 +6,7 @@ use std::rc::Rc;
 use engine::tier::Tier;
 use wire::{ErrorCode, Str, TendTierRequest, TendTierResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
@@ -38,7 +38,7 @@ impl From<Unread> for Refused {
     }
 }
 
-pub(crate) async fn handle(call: Call, request: TendTierRequest) -> TendTierResponse {
+pub(crate) async fn handle(call: RequestContext, request: TendTierRequest) -> TendTierResponse {
     let id = PartitionId { topic: request.topic_id, index: request.partition_index };
     let done = match request.operation {
         VERIFY => verify(&call, id, request.from_offset).await,
@@ -62,7 +62,11 @@ fn told(trouble: Option<String>) -> TendTierResponse {
     TendTierResponse { damage: trouble.map(Str::from), ..Default::default() }
 }
 
-async fn verify(call: &Call, id: PartitionId, from: i64) -> Result<TendTierResponse, Refused> {
+async fn verify(
+    call: &RequestContext,
+    id: PartitionId,
+    from: i64,
+) -> Result<TendTierResponse, Refused> {
     let Some(tier) = tier_of(call, id).await? else { return Ok(TendTierResponse::default()) };
     let Some(verified) = call.tiers().verify(id, tier, from).await? else {
         return Ok(TendTierResponse::default());
@@ -78,7 +82,7 @@ async fn verify(call: &Call, id: PartitionId, from: i64) -> Result<TendTierRespo
     })
 }
 
-async fn sweep(call: &Call, id: PartitionId) -> Result<TendTierResponse, Refused> {
+async fn sweep(call: &RequestContext, id: PartitionId) -> Result<TendTierResponse, Refused> {
     let ask = |shard: &Rc<Shard>, partition: &PartitionRef| {
         let is_tiered = tier::is_tiered(&partition.borrow());
         is_tiered.then(|| tier::sweep_soon(&shard.remote_log, partition))
@@ -92,7 +96,7 @@ async fn sweep(call: &Call, id: PartitionId) -> Result<TendTierResponse, Refused
     }
 }
 
-async fn sweep_deleted(call: &Call) -> Result<TendTierResponse, Refused> {
+async fn sweep_deleted(call: &RequestContext) -> Result<TendTierResponse, Refused> {
     if !call.node().leadership().is_me {
         return Err(ErrorCode::NotController.into());
     }
@@ -106,13 +110,13 @@ fn removed(count: usize) -> TendTierResponse {
 }
 
 /// What is in the bucket of a partition that this broker leads.
-async fn tier_of(call: &Call, id: PartitionId) -> Result<Option<Tier>, Refused> {
+async fn tier_of(call: &RequestContext, id: PartitionId) -> Result<Option<Tier>, Refused> {
     led(call, id, |_, partition| partition.borrow().settings.tier).await
 }
 
 /// Runs `work` where the partition is, if this broker leads it.
 async fn led<T: Send + 'static>(
-    call: &Call,
+    call: &RequestContext,
     id: PartitionId,
     work: impl FnOnce(&Rc<Shard>, &PartitionRef) -> T + Send + 'static,
 ) -> Result<T, Refused> {

@@ -7,12 +7,15 @@ use engine::group::{Reply, Request};
 use wire::delete_groups::response::DeletableGroupResult;
 use wire::{DeleteGroupsRequest, DeleteGroupsResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::groups::ask;
 
-pub(crate) async fn handle(call: Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     // A group that is named twice is deleted and answered once.
     let mut seen = BTreeSet::new();

@@ -8,7 +8,7 @@ use wire::describe_groups::response::{DescribedGroup, DescribedGroupMember};
 use wire::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, Str};
 
 use super::super::cluster::operations;
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::groups::look;
@@ -16,7 +16,10 @@ use crate::shard::groups::look;
 /// A group that does not exist is an error, from here on (KIP-1043); before, it is `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
 
-pub(crate) async fn handle(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
     let operations = operations::if_asked(request.include_authorized_operations, operations::GROUP);
     let mut groups = Vec::new();
     // A group that is named twice is described once: its members may take many times as much as its name.

@@ -5,7 +5,7 @@ use engine::metadata::CONSUMER_OFFSETS;
 use wire::find_coordinator::response::Coordinator;
 use wire::{ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::super::topics::auto_create;
 use crate::coordinator::partition_of;
@@ -26,7 +26,10 @@ struct Place {
 
 type Found = Result<Place, (ErrorCode, String)>;
 
-pub(crate) async fn handle(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
     if call.version < BATCHED_SINCE {
         let Coordinator { node_id, host, port, error_code, error_message, .. } =
             answer(request.key.clone(), find(&call, request.key_type, &request.key).await);
@@ -59,7 +62,7 @@ fn answer(key: Str, found: Found) -> Coordinator {
     Coordinator { key, node_id, host, port, error_code, error_message, ..Default::default() }
 }
 
-async fn find(call: &Call, key_type: i8, key: &str) -> Found {
+async fn find(call: &RequestContext, key_type: i8, key: &str) -> Found {
     match key_type {
         GROUP => find_group(call, key).await,
         TRANSACTION => Err((
@@ -73,7 +76,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Found {
     }
 }
 
-async fn find_group(call: &Call, group: &str) -> Found {
+async fn find_group(call: &RequestContext, group: &str) -> Found {
     if partition_of(&call.state(), group).is_none() {
         create_offsets_topic(call).await?;
     }
@@ -93,7 +96,7 @@ async fn find_group(call: &Call, group: &str) -> Found {
 }
 
 /// Creates the topic; somebody else may have done so meanwhile.
-async fn create_offsets_topic(call: &Call) -> Result<(), (ErrorCode, String)> {
+async fn create_offsets_topic(call: &RequestContext) -> Result<(), (ErrorCode, String)> {
     let created = auto_create::create(call, [CONSUMER_OFFSETS.to_owned()]).await;
     match created.into_iter().next() {
         None => Ok(()),

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use engine::group::{HeartbeatRequest as Alive, MemberRef};
 use wire::{ErrorCode, HeartbeatRequest, HeartbeatResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
 use crate::shard::groups::look;
 
-pub(crate) async fn handle(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(crate) async fn handle(call: RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let alive = Alive {
         group: Arc::from(&*request.group_id),
         member: MemberRef {

@@ -9,12 +9,12 @@ use engine::group::{JoinReply, JoinRequest, Reply, Request};
 use wire::join_group::response::JoinGroupResponseMember;
 use wire::{ErrorCode, JoinGroupRequest, JoinGroupResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::groups::ask;
 
-pub(crate) async fn handle(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn handle(call: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let asked = read(&call, &request);
     // The answer may be long in coming, and nobody counts the frame any more.
     drop(request);
@@ -26,7 +26,7 @@ pub(crate) async fn handle(call: Call, request: JoinGroupRequest) -> JoinGroupRe
     }
 }
 
-fn read(call: &Call, request: &JoinGroupRequest) -> JoinRequest {
+fn read(call: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
     let dice = &call.node().world.dice;
     let fresh_id =
         u128::from(dice.next_u64("member-id")) << 64 | u128::from(dice.next_u64("member-id"));

@@ -6,7 +6,7 @@ use engine::group::{GroupError, LeaveReply, LeaveRequest, LeavingMember, Reply, 
 use wire::leave_group::response::MemberResponse;
 use wire::{ErrorCode, LeaveGroupRequest, LeaveGroupResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::groups::ask;
@@ -14,7 +14,7 @@ use crate::shard::groups::ask;
 /// Many members in one request, from here on.
 const MANY_SINCE: i16 = 3;
 
-pub(crate) async fn handle(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub(crate) async fn handle(call: RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let members = if call.version >= MANY_SINCE {
         let members = request.members.iter().map(|member| LeavingMember {
             member_id: Arc::from(&*member.member_id),

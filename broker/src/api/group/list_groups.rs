@@ -7,7 +7,7 @@ use engine::group::{Groups, Listed};
 use wire::list_groups::response::ListedGroup;
 use wire::{ErrorCode, ListGroupsRequest, ListGroupsResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::Shard;
@@ -15,7 +15,7 @@ use crate::shard::Shard;
 /// The one type of group so far.
 const TYPE: &str = "classic";
 
-pub(crate) async fn handle(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn handle(call: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let (mut groups, mut error_code) = (Vec::new(), 0);
     for index in 0..call.shard().router.len() {
         let list = |shard: &Rc<Shard>| {

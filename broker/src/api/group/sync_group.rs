@@ -6,13 +6,13 @@ use bytes::Bytes;
 use engine::group::{MemberRef, Reply, Request, SyncRequest};
 use wire::{ErrorCode, Str, SyncGroupRequest, SyncGroupResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
 use crate::shard::groups::ask;
 
-pub(crate) async fn handle(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(crate) async fn handle(call: RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     let refused = |code| SyncGroupResponse { error_code: number(code), ..empty() };
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     if call.version >= 5 && !names_protocol {

@@ -10,7 +10,7 @@ use wire::balance_cluster::response::{BrokerShare, PlannedLeader, PlannedMove};
 use wire::{BalanceClusterRequest, BalanceClusterResponse, ErrorCode, Str};
 use world::tasks::{Pool, blocking};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::controller::partition_sizes;
 use crate::errors::KafkaCode;
@@ -24,7 +24,10 @@ const END: i8 = 2;
 /// Moves that one answer tells; the rest is planned when these are done.
 const MOVES_MAX: usize = 10_000;
 
-pub(crate) async fn handle(call: Call, request: BalanceClusterRequest) -> BalanceClusterResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: BalanceClusterRequest,
+) -> BalanceClusterResponse {
     let refused = |code: ErrorCode, why: &dyn std::fmt::Display| BalanceClusterResponse {
         error_code: number(code),
         error_message: text(&why),

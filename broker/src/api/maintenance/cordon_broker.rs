@@ -3,11 +3,14 @@
 use engine::BrokerId;
 use wire::{CordonBrokerRequest, CordonBrokerResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 
-pub(crate) async fn handle(call: Call, request: CordonBrokerRequest) -> CordonBrokerResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: CordonBrokerRequest,
+) -> CordonBrokerResponse {
     let (id, is_cordoned) = (BrokerId(request.broker_id), request.is_cordoned);
     let decided = call.controller().control.decide(move |controller| {
         // It holds for whichever process of the broker there is.

@@ -8,7 +8,7 @@ use engine::metadata::{Broker, Decision, Drain, DrainProgress, Load, Resource, l
 use wire::describe_brokers::response::{DescribedBroker, SupportedFeature};
 use wire::{DescribeBrokersRequest, DescribeBrokersResponse, ErrorCode, Str};
 
-use super::super::context::{Call, first_address};
+use super::super::context::{RequestContext, first_address};
 use super::super::{number, text};
 use crate::controller::voters;
 use crate::errors::KafkaCode;
@@ -23,7 +23,10 @@ struct Facts {
     drain: Option<DrainProgress>,
 }
 
-pub(crate) async fn handle(call: Call, request: DescribeBrokersRequest) -> DescribeBrokersResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeBrokersRequest,
+) -> DescribeBrokersResponse {
     let voters = voters(call.controller()).await;
     let asked = request.broker_ids;
     let decided = call.controller().control.decide(move |controller| {
@@ -66,7 +69,7 @@ pub(in crate::api) fn hindered(why: &str) -> DescribeBrokersResponse {
     }
 }
 
-fn describe(call: &Call, facts: Facts) -> DescribedBroker {
+fn describe(call: &RequestContext, facts: Facts) -> DescribedBroker {
     let Facts { id, broker, load, drain } = facts;
     // Who operates brokers hears of all.
     let address = call.address_of(&broker).or_else(|| first_address(&broker));
@@ -111,7 +114,7 @@ fn describe(call: &Call, facts: Facts) -> DescribedBroker {
 }
 
 /// As it was set for this broker alone; its own file may say something else.
-fn storage_limit(call: &Call, id: BrokerId) -> Option<i64> {
+fn storage_limit(call: &RequestContext, id: BrokerId) -> Option<i64> {
     call.state().image.config(&Resource::Broker(id)).get(STORAGE_LIMIT)?.parse().ok()
 }
 

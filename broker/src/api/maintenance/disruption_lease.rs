@@ -3,9 +3,12 @@
 
 use wire::{DisruptionLeaseRequest, DisruptionLeaseResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
-pub(crate) async fn handle(call: Call, request: DisruptionLeaseRequest) -> DisruptionLeaseResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DisruptionLeaseRequest,
+) -> DisruptionLeaseResponse {
     request.answer(call.controller()).await
 }

@@ -1,15 +1,18 @@
 //! Answers ApiKey 10005, DrainBroker: a broker gives away what it leads, or all that it holds. The steps
-//! that follow are taken in `controller/drains.rs`.
+//! that follow are taken in `controller/reassignments.rs`.
 
 use engine::BrokerId;
 use engine::metadata::{Drain, DrainBrokerError};
 use wire::{DrainBrokerRequest, DrainBrokerResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 
-pub(crate) async fn handle(call: Call, request: DrainBrokerRequest) -> DrainBrokerResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DrainBrokerRequest,
+) -> DrainBrokerResponse {
     let id = BrokerId(request.broker_id);
     let refused = |code: ErrorCode, why: String| DrainBrokerResponse {
         error_code: number(code),

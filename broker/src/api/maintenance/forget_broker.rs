@@ -7,13 +7,16 @@ use engine::BrokerId;
 use engine::metadata::Decision;
 use wire::{ErrorCode, ForgetBrokerRequest, ForgetBrokerResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::controller::ActiveController;
 use crate::errors::KafkaCode;
 use crate::quorum::{VoterChange, VoterError, VoterProgress};
 
-pub(crate) async fn handle(call: Call, request: ForgetBrokerRequest) -> ForgetBrokerResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ForgetBrokerRequest,
+) -> ForgetBrokerResponse {
     let id = BrokerId(request.broker_id);
     let epoch = Some(request.expected_epoch).filter(|epoch| *epoch >= 0);
     let refused = |code: ErrorCode, why: String| ForgetBrokerResponse {

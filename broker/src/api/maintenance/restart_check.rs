@@ -5,13 +5,16 @@ use engine::{BrokerId, TopicPartition};
 use wire::restart_check::response::{Harm as HarmTold, HarmedTopic};
 use wire::{ErrorCode, RestartCheckRequest, RestartCheckResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::topics::by_topic;
 use super::super::{number, text};
 use crate::controller::voters;
 use crate::errors::KafkaCode;
 
-pub(crate) async fn handle(call: Call, request: RestartCheckRequest) -> RestartCheckResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: RestartCheckRequest,
+) -> RestartCheckResponse {
     let voters = voters(call.controller()).await;
     let asked = request.broker_ids.iter().copied().map(BrokerId).collect();
     let decided = call.controller().control.decide(move |controller| Decision {

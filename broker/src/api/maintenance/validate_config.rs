@@ -7,10 +7,13 @@ use engine::metadata::Resource;
 use wire::validate_config::response::ConfigProblem;
 use wire::{ErrorCode, Str, ValidateConfigRequest, ValidateConfigResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 
-pub(crate) async fn handle(call: Call, request: ValidateConfigRequest) -> ValidateConfigResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ValidateConfigRequest,
+) -> ValidateConfigResponse {
     let configs = request.configs.iter();
     let configs: Properties =
         configs.map(|one| (one.name.to_string(), one.value.to_string())).collect();

@@ -10,7 +10,7 @@ use wire::watch_metadata::response::ChangedResource;
 use wire::{Str, WatchMetadataRequest, WatchMetadataResponse};
 
 use super::super::cluster::fetch_metadata::newer_than;
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::metadata::decode_records;
 
 /// Bytes of records that one answer looks through; the next one goes on behind them.
@@ -19,7 +19,10 @@ const BYTES_MAX: usize = 1 << 20;
 /// The type of the cluster itself, which has no settings of its own.
 const CLUSTER: i8 = 0;
 
-pub(crate) async fn handle(call: Call, request: WatchMetadataRequest) -> WatchMetadataResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: WatchMetadataRequest,
+) -> WatchMetadataResponse {
     let known = u64::try_from(request.version).unwrap_or(0);
     newer_than(call.node(), known, request.max_wait_ms).await;
     let state = call.node().state();

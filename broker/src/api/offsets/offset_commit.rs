@@ -12,7 +12,7 @@ use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitReq
 use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use wire::{ErrorCode, OffsetCommitRequest, OffsetCommitResponse};
 
-use super::super::context::{Call, topic_by};
+use super::super::context::{RequestContext, topic_by};
 use super::super::number;
 use super::patience;
 use crate::coordinator::within;
@@ -25,7 +25,10 @@ const IDS_SINCE: i16 = 10;
 /// A group that does not exist is called so, from here on; before, the generation was wrong.
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
-pub(crate) async fn handle(call: Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
     let state = call.state();
     let mut offsets = Vec::new();
     let mut refused = Vec::new();
@@ -89,7 +92,7 @@ fn offset(topic: &Topic, asked: &OffsetCommitRequestPartition) -> OffsetToCommit
 
 /// A code for each offset, in their order; or one for all.
 async fn commit(
-    call: &Call,
+    call: &RequestContext,
     request: &OffsetCommitRequest,
     offsets: Vec<OffsetToCommit>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {

@@ -7,12 +7,15 @@ use engine::group::{DeleteOffsetsRequest, Reply, Request};
 use wire::offset_delete::response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use wire::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::groups::ask;
 
-pub(crate) async fn handle(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
     let state = call.state();
     let mut partitions = Vec::new();
     let mut is_known = Vec::new();
@@ -54,7 +57,7 @@ pub(crate) async fn handle(call: Call, request: OffsetDeleteRequest) -> OffsetDe
 /// A code for each partition, in their order; or what is wrong with the group. It is asked even if no
 /// partition is left, as it may not exist.
 async fn delete(
-    call: &Call,
+    call: &RequestContext,
     request: &OffsetDeleteRequest,
     partitions: Vec<TopicPartition>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {

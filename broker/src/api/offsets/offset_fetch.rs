@@ -16,7 +16,7 @@ use wire::offset_fetch::response::{
 };
 use wire::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse, Str, Uuid};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::patience;
 use crate::coordinator::{Unavailable, within};
@@ -33,7 +33,10 @@ const IDS_SINCE: i16 = 10;
 
 type Topics = Vec<OffsetFetchResponseTopics>;
 
-pub(crate) async fn handle(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     if call.version < BATCHED_SINCE {
         return one_group(&call, request).await;
     }
@@ -61,7 +64,7 @@ pub(crate) async fn handle(call: Call, request: OffsetFetchRequest) -> OffsetFet
     OffsetFetchResponse { groups, ..Default::default() }
 }
 
-async fn one_group(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let asked: Option<Vec<OffsetFetchRequestTopics>> = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name,
@@ -85,7 +88,7 @@ async fn one_group(call: &Call, request: OffsetFetchRequest) -> OffsetFetchRespo
 
 /// The topics of the answer, or what is wrong with the group.
 async fn fetch(
-    call: &Call,
+    call: &RequestContext,
     group: &str,
     asked: Option<Vec<OffsetFetchRequestTopics>>,
     require_stable: bool,

@@ -8,7 +8,7 @@ use engine::group::{Reply, Request, ResetMode, ResetReply, ResetRequest, ResetTa
 use wire::reset_group_offsets::response::{ResetPartitionResult, ResetTopicResult};
 use wire::{ErrorCode, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
@@ -27,7 +27,7 @@ enum Read {
 }
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: ResetGroupOffsetsRequest,
 ) -> ResetGroupOffsetsResponse {
     let refused = |code: ErrorCode, message: &str| ResetGroupOffsetsResponse {

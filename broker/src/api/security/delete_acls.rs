@@ -3,11 +3,11 @@
 use wire::delete_acls::response::DeleteAclsFilterResult;
 use wire::{DeleteAclsRequest, DeleteAclsResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::NO_AUTHORIZER;
 
-pub(crate) async fn handle(_: Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) async fn handle(_: RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let refused = DeleteAclsFilterResult {
         error_code: number(ErrorCode::SecurityDisabled),
         error_message: Some(Str::from_static(NO_AUTHORIZER)),

@@ -2,10 +2,10 @@
 
 use wire::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 
 pub(crate) async fn handle(
-    _: Call,
+    _: RequestContext,
     _: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse {

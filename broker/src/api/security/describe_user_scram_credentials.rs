@@ -5,11 +5,11 @@ use wire::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ErrorCode, Str,
 };
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 
 pub(crate) async fn handle(
-    _: Call,
+    _: RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let results =

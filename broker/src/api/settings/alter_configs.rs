@@ -5,12 +5,15 @@ use wire::alter_configs::request::AlterConfigsResource;
 use wire::alter_configs::response::AlterConfigsResourceResponse;
 use wire::{AlterConfigsRequest, AlterConfigsResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::resource::{self, Refusal};
 use crate::controller::settle;
 
-pub(crate) async fn handle(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: AlterConfigsRequest,
+) -> AlterConfigsResponse {
     let mut asked = Vec::new();
     let mut responses = Vec::new();
     for one in &request.resources {

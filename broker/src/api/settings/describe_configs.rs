@@ -10,7 +10,7 @@ use wire::describe_configs::response::{
 };
 use wire::{DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::resource::{self, BROKER_LOGGER, CLIENT_METRICS, Refusal};
 use crate::metadata::State;
@@ -22,7 +22,10 @@ struct Detail {
     documentation: bool,
 }
 
-pub(crate) async fn handle(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
     let state = call.state();
     let detail =
         Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
@@ -41,7 +44,7 @@ pub(crate) async fn handle(call: Call, request: DescribeConfigsRequest) -> Descr
 }
 
 fn describe(
-    call: &Call,
+    call: &RequestContext,
     state: &State,
     asked: &DescribeConfigsResource,
 ) -> Result<Vec<Described>, Refusal> {

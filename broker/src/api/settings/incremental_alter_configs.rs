@@ -5,13 +5,13 @@ use wire::incremental_alter_configs::request::AlterConfigsResource;
 use wire::incremental_alter_configs::response::AlterConfigsResourceResponse;
 use wire::{ErrorCode, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::resource::{self, Refusal};
 use crate::controller::settle;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let mut asked = Vec::new();

@@ -6,13 +6,13 @@ use wire::alter_partition_reassignments::response::{
 };
 use wire::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use super::by_topic::by_topic;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let asked: Vec<Reassignment> = read(&request);

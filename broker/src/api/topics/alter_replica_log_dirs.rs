@@ -7,11 +7,11 @@ use wire::alter_replica_log_dirs::response::{
 };
 use wire::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ErrorCode};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let (state, mut results) = (call.state(), Vec::new());

@@ -8,7 +8,7 @@ use engine::metadata::{is_internal, new_internal_topic};
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
 use wire::{CreateTopicsRequest, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::metadata::State;
 
 /// How long the controller may take.
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Has the controller create topics. Gives those that are still not there, and why.
 pub(in crate::api) async fn create(
-    call: &Call,
+    call: &RequestContext,
     names: impl IntoIterator<Item = String>,
 ) -> BTreeMap<String, (ErrorCode, String)> {
     let state = call.state();

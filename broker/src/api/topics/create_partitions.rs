@@ -5,12 +5,12 @@ use wire::create_partitions::request::CreatePartitionsTopic;
 use wire::create_partitions::response::CreatePartitionsTopicResult;
 use wire::{CreatePartitionsRequest, CreatePartitionsResponse, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let asked: Vec<NewPartitions> = request.topics.iter().map(read).collect();

@@ -3,9 +3,12 @@
 
 use wire::{CreateTopicsRequest, CreateTopicsResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::Ask;
 
-pub(crate) async fn handle(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
     request.answer(call.controller()).await
 }

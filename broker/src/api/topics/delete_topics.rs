@@ -8,7 +8,7 @@ use wire::delete_topics::request::DeleteTopicState;
 use wire::delete_topics::response::DeletableTopicResult;
 use wire::{DeleteTopicsRequest, DeleteTopicsResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use crate::errors::KafkaCode;
 
@@ -18,7 +18,10 @@ const IDS_SINCE: i16 = 6;
 /// again, and is told that there is no such topic.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
-pub(crate) async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     let asked: Vec<DeleteTopicState> = if call.version >= IDS_SINCE {
         request.topics
     } else {

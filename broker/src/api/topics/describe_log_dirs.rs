@@ -11,12 +11,15 @@ use wire::describe_log_dirs::response::{
 use wire::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use world::tasks::{Pool, blocking};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use crate::controller::LocalSizes;
 use crate::ids::PartitionId;
 use crate::metadata::State;
 
-pub(crate) async fn handle(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
     let state = call.state();
     let sizes = call.replicas().router.partition_sizes().await;
     let wanted = request.topics.as_deref().map(wanted);
@@ -45,7 +48,7 @@ fn wanted(topics: &[DescribableLogDirTopic]) -> Wanted<'_> {
 }
 
 /// Size of the volume and what is left of it; -1 if the system does not tell.
-async fn space(call: &Call) -> (i64, i64) {
+async fn space(call: &RequestContext) -> (i64, i64) {
     let (disk, path) = (Arc::clone(&call.node().world.disk), call.logs().log_dir.path().to_owned());
     let tasks = Arc::clone(&call.node().world.tasks);
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -60,7 +63,7 @@ async fn space(call: &Call) -> (i64, i64) {
 
 /// Every partition that this broker holds; one that was never used takes no bytes.
 fn describe(
-    call: &Call,
+    call: &RequestContext,
     state: &State,
     sizes: &Sizes,
     wanted: Option<&Wanted<'_>>,

@@ -4,7 +4,7 @@ use engine::metadata::{ElectLeadersReply, Election};
 use wire::elect_leaders::response::{PartitionResult, ReplicaElectionResult};
 use wire::{ElectLeadersRequest, ElectLeadersResponse, ErrorCode, Str};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 use super::by_topic::by_topic;
 use crate::errors::KafkaCode;
@@ -15,7 +15,10 @@ const ERROR_SINCE: i16 = 1;
 /// A code and what to say with it.
 type Refusal = (ErrorCode, String);
 
-pub(crate) async fn handle(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ElectLeadersRequest,
+) -> ElectLeadersResponse {
     let asked: Option<Vec<(String, i32)>> = request.topic_partitions.map(|topics| {
         let named = topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|index| (topic.topic.to_string(), *index))
@@ -49,7 +52,7 @@ pub(crate) async fn handle(call: Call, request: ElectLeadersRequest) -> ElectLea
 }
 
 async fn elect(
-    call: &Call,
+    call: &RequestContext,
     election_type: i8,
     asked: Option<Vec<(String, i32)>>,
 ) -> Result<ElectLeadersReply, Refusal> {

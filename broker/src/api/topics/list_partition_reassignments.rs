@@ -8,13 +8,13 @@ use wire::list_partition_reassignments::response::{
 };
 use wire::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::{number, text};
 use super::by_topic::by_topic;
 use crate::errors::KafkaCode;
 
 pub(crate) async fn handle(
-    call: Call,
+    call: RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let empty = ListPartitionReassignmentsResponse { error_message: None, ..Default::default() };

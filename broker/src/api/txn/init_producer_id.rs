@@ -5,10 +5,13 @@
 
 use wire::{ErrorCode, InitProducerIdRequest, InitProducerIdResponse};
 
-use super::super::context::Call;
+use super::super::context::RequestContext;
 use super::super::number;
 
-pub(crate) async fn handle(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
     match check(&request) {
         Ok(()) => {}
         Err(code) => return refused(code),

@@ -1,0 +1,151 @@
+//! The stages that every request passes, whether a client sent it or a broker forwarded it.
+//!
+//! | Stage | Code |
+//! | --- | --- |
+//! | Parse the header and create the request context | [`parse`] |
+//! | Check the API version | [`check_version`] |
+//! | Identify the client | [`ConnectionContext::is_privileged`] |
+//! | Authorize the request | [`authorize`] |
+//! | Check that the broker can serve it | [`check_available`] |
+//! | Forward it, or run its handler | [`run`] |
+//! | Record metrics and encode the response | [`RequestContext::answer`] |
+//!
+//! Everything up to the handler runs synchronously, so a connection's requests start in arrival order. As in
+//! Kafka, a request that cannot be parsed closes its connection.
+
+use std::future::ready;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use client::trace;
+use wire::frame::{Head, HeadError};
+use wire::{ApiKey, DecodeError, Reader};
+use world::clock::LocalFuture;
+
+use super::context::{ConnectionContext, RequestContext};
+use super::{BETWEEN_BROKERS, Body, CONTROLLER, cluster, dispatch, forward, maintenance, versions};
+use crate::net::Reply;
+
+/// Starts the request in `frame`.
+pub(crate) fn start(context: &Rc<ConnectionContext>, frame: BytesMut) -> LocalFuture<Reply> {
+    run(context, frame).unwrap_or_else(|reply| Box::pin(ready(reply)))
+}
+
+/// Runs the stages. A stage ends the request early by returning its reply as the error.
+fn run(context: &Rc<ConnectionContext>, frame: BytesMut) -> Result<LocalFuture<Reply>, Reply> {
+    let (call, body) = parse(context, frame)?;
+    check_version(&call)?;
+    authorize(&call)?;
+    check_available(&call)?;
+    if CONTROLLER.contains(&call.key) && !context.is_forwarded {
+        return Ok(Box::pin(forward::to_controller(call, body)));
+    }
+    Ok(dispatch(call, body))
+}
+
+fn parse(
+    context: &Rc<ConnectionContext>,
+    frame: BytesMut,
+) -> Result<(RequestContext, Body), Reply> {
+    let (head, at) = head(&frame)
+        .map_err(|error| Reply::Close(format!("cannot read the request's header: {error}")))?;
+    let Head { key, version, correlation_id, client_id, trace: sent } = head;
+    // A forwarded request continues the trace of its Envelope. Ordinary clients cannot choose what is traced.
+    let parent = trace::current().or_else(|| sent.filter(|_| context.is_privileged()));
+    let (trace, parent_id) = (context.shard.tracer.begin(parent), parent.map(|it| it.span_id));
+    let began = context.shard.replicas.node.world.clock.tick();
+    let context = Rc::clone(context);
+    let call = RequestContext {
+        context,
+        key,
+        version,
+        correlation_id,
+        client_id,
+        began,
+        trace,
+        parent_id,
+    };
+    call.replicas().counts().requests.asked(key);
+    Ok((call, Body { frame, at }))
+}
+
+fn check_version(call: &RequestContext) -> Result<(), Reply> {
+    let (key, version) = (call.key, call.version);
+    if !versions(key).contains(&version) {
+        if key == ApiKey::ApiVersions {
+            // Newer clients start this way, so it is not counted as a failure.
+            return Err(cluster::api_versions::unsupported(call));
+        }
+        return Err(call.reject(format!("version {version} of {} is not supported", key.name())));
+    }
+    if is_old(key, version) {
+        call.context.old_client.get_or_init(|| {
+            let id = call.client_id.as_deref().unwrap_or_default();
+            call.logs().metrics.old_clients.enter(id, &format!("{} v{version}", key.name()))
+        });
+    }
+    Ok(())
+}
+
+/// Only controller APIs may be forwarded, and only privileged clients may use inter-broker and private APIs.
+fn authorize(call: &RequestContext) -> Result<(), Reply> {
+    let (key, context) = (call.key, &call.context);
+    if context.is_forwarded && !CONTROLLER.contains(&key) {
+        return Err(call.reject(format!("{} cannot be forwarded", key.name())));
+    }
+    if (BETWEEN_BROKERS.contains(&key) || key.is_private()) && !context.is_privileged() {
+        let reason = format!("{} is not available on listener {}", key.name(), context.listener);
+        return Err(call.reject(reason));
+    }
+    Ok(())
+}
+
+/// A starting broker serves only other brokers and ApiVersions.
+fn check_available(call: &RequestContext) -> Result<(), Reply> {
+    if call.context.is_forwarded || BETWEEN_BROKERS.contains(&call.key) {
+        return Ok(());
+    }
+    let lifecycle = &call.node().lifecycle;
+    if call.key == ApiKey::DescribeBrokers
+        && let Some(why) = lifecycle.not_ready.why()
+    {
+        // Only this broker knows why it is not ready, so the request is not forwarded.
+        return Err(call.answer(&maintenance::describe_brokers::hindered(&why), Duration::ZERO));
+    }
+    if call.key != ApiKey::ApiVersions && !lifecycle.is_serving() {
+        // Clients retry after a reset. Some give up after an orderly close.
+        return Err(Reply::Reset("the broker is starting".to_owned()));
+    }
+    Ok(())
+}
+
+/// Whether records are written or read as before Kafka 2.1, which brought zstd (KIP-110) and leader epochs for consumers
+/// (KIP-320), and is the oldest that Kafka 4 promises to serve (KIP-896).
+fn is_old(key: ApiKey, version: i16) -> bool {
+    matches!((key, version), (ApiKey::Produce, ..7) | (ApiKey::Fetch, ..10))
+}
+
+/// Reads the header off a copy of the frame's first bytes: the frame must stay the only owner of its
+/// buffer, so that Produce can stamp batches in place. Returns where the body begins.
+fn head(frame: &[u8]) -> Result<(Head, usize), HeadError> {
+    /// Enough for any header but one with a very long client id or with tagged fields that nobody uses.
+    const USUAL_BYTES: usize = 128;
+    let read = |bytes: &[u8]| {
+        let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
+        let before = reader.remaining();
+        Head::decode(&mut reader).map(|head| (head, before - reader.remaining()))
+    };
+    let mut bytes = USUAL_BYTES;
+    loop {
+        match read(&frame[..frame.len().min(bytes)]) {
+            // Kafka Streams makes long client ids. The records behind them may be a hundred megabytes.
+            Err(HeadError::Decode(DecodeError::UnexpectedEnd { needed, .. }))
+                if bytes < frame.len() =>
+            {
+                bytes = 2 * bytes + needed;
+            }
+            read => return read,
+        }
+    }
+}
