@@ -1,15 +1,12 @@
-//! Group coordinators: one host per partition of `__consumer_offsets`, on the shard that owns it.
+//! Coordinators, which keep their state in the partitions of an internal topic.
 //!
-//! ```text
-//! handler ─ ask(group, request) ─► Host ─► engine::group::Groups::step ─► records ─► partition
-//!                                   ▲                                                   │
-//!    reply, in the order of steps ──┴────────────── released once committed ◄───────────┘
-//!
-//! handler ─ look(group, …) ─► heartbeats, committed offsets, descriptions: at once
-//! ```
+//! A shard has one [`Coordinator`] per kind of state machine, with one [`CoordinatorRuntime`] for each partition
+//! that it leads. A new kind implements [`CoordinatorShard`], as `group` does.
 
-mod host;
+mod group;
 mod load;
+mod runtime;
+mod state_machine;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::TopicId;
-use engine::group::{Groups, Progress};
 use engine::metadata::CONSUMER_OFFSETS;
 use wire::ErrorCode;
 use world::Clock;
 
+use self::state_machine::CoordinatorShard;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::memory::Allowance;
@@ -30,7 +27,7 @@ use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
 use crate::tier::Tiers;
 
-pub(crate) use host::Host;
+pub(crate) use runtime::CoordinatorRuntime;
 
 /// Why a group cannot be asked here and now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,107 +58,101 @@ impl KafkaCode for Unavailable {
 }
 
 /// The coordinators of one shard.
-pub(crate) struct Coordinator {
+pub(crate) struct Coordinator<S: CoordinatorShard> {
     replicas: Rc<ReplicaManager>,
     tiers: Arc<Tiers>,
-    /// The broker-wide budget for member metadata.
+    /// The broker-wide memory budget of this kind of coordinator.
     pub(crate) memory: Allowance,
-    hosts: RefCell<BTreeMap<PartitionId, Rc<Host>>>,
+    runtimes: RefCell<BTreeMap<PartitionId, Rc<CoordinatorRuntime<S>>>>,
 }
 
-impl Coordinator {
+impl<S: CoordinatorShard> Coordinator<S> {
     pub(crate) fn new(replicas: Rc<ReplicaManager>, tiers: Arc<Tiers>, memory: Allowance) -> Self {
-        Self { replicas, tiers, memory, hosts: RefCell::default() }
+        Self { replicas, tiers, memory, runtimes: RefCell::default() }
     }
 
-    /// The host of one partition of `__consumer_offsets`, if this broker leads that; it starts to load
+    /// The runtime of one partition of the internal topic, if this broker leads that; it starts to load
     /// if it is new.
-    pub(crate) fn host(&self, id: PartitionId) -> Result<Rc<Host>, Unavailable> {
-        // To open a partition is to take its role: a leader's host begins then.
+    pub(crate) fn runtime(
+        &self,
+        id: PartitionId,
+    ) -> Result<Rc<CoordinatorRuntime<S>>, Unavailable> {
+        // To open a partition is to take its role: a leader's runtime begins then.
         let partition = self.replicas.partition(id).map_err(|_| Unavailable::NotCoordinator)?;
-        let host = self.hosts.borrow().get(&id).cloned();
-        let host = host.ok_or(Unavailable::NotCoordinator)?;
+        let runtime = self.runtimes.borrow().get(&id).cloned();
+        let runtime = runtime.ok_or(Unavailable::NotCoordinator)?;
         // One that the controller has not heard lately may have been replaced, and its groups be older.
         if !partition.borrow().is_leader()
             || !self.replicas.membership.may_lead(self.replicas.now())
         {
-            host.stand_still(self.replicas.now());
+            runtime.pause_timers(self.replicas.now());
             return Err(Unavailable::NotCoordinator);
         }
-        Ok(host)
+        Ok(runtime)
     }
 
-    /// This broker leads the partition from now on, and so keeps its groups; or another one does.
+    /// Starts or stops a partition's runtime after a leadership change.
     pub(crate) fn follow_leadership(&self, id: PartitionId, is_leader: bool) {
         if is_leader {
-            let mut hosts = self.hosts.borrow_mut();
-            hosts
-                .entry(id)
-                .or_insert_with(|| Host::start(&self.replicas, &self.tiers, &self.memory, id));
-        } else if let Some(host) = self.hosts.borrow_mut().remove(&id) {
-            host.close();
+            let mut runtimes = self.runtimes.borrow_mut();
+            runtimes.entry(id).or_insert_with(|| {
+                CoordinatorRuntime::start(&self.replicas, &self.tiers, &self.memory, id)
+            });
+        } else if let Some(runtime) = self.runtimes.borrow_mut().remove(&id) {
+            runtime.close();
         }
     }
 
-    fn all(&self) -> Vec<Rc<Host>> {
-        self.hosts.borrow().values().cloned().collect()
+    fn all(&self) -> Vec<Rc<CoordinatorRuntime<S>>> {
+        self.runtimes.borrow().values().cloned().collect()
     }
 
-    /// Whether every host that was started has read its log, or cannot. One that is damaged is copied from another
+    /// Whether every runtime that was started has read its log, or cannot. One that is damaged is copied from another
     /// broker, which has to be served for that.
     pub(crate) fn is_loaded(&self) -> bool {
-        !self.hosts.borrow().values().any(|host| host.is_beginning())
+        !self.runtimes.borrow().values().any(|runtime| runtime.is_beginning())
     }
 
-    /// Whether this shard leads a partition of `__consumer_offsets` that it cannot read.
+    /// Whether this shard leads a partition of the internal topic that it cannot read.
     pub(crate) fn has_unreadable(&self) -> bool {
         let state = self.replicas.node.state();
-        let Some(topic) = state.image.topic(CONSUMER_OFFSETS) else { return false };
+        let Some(topic) = state.image.topic(S::TOPIC) else { return false };
         let is_led_here = |id: &PartitionId| {
             id.topic == topic.id
                 && topic
                     .partition(id.index)
                     .is_some_and(|it| it.leader == Some(self.replicas.node.id))
         };
-        self.hosts.borrow().values().any(|host| host.is_unreadable())
+        self.runtimes.borrow().values().any(|runtime| runtime.is_unreadable())
             || self.replicas.unreadable().iter().any(is_led_here)
     }
 
-    /// Offsets of deleted topics go.
+    /// Reports deleted topics to every runtime.
     pub(crate) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
-        for host in self.all() {
-            host.topics_deleted(topics);
+        for runtime in self.all() {
+            runtime.topics_deleted(topics);
         }
     }
 
     /// Answers everybody who waits, and coordinates nothing more.
     pub(crate) fn close(&self) {
-        for host in self.hosts.take().into_values() {
-            host.close();
+        for runtime in self.runtimes.take().into_values() {
+            runtime.close();
         }
     }
 
-    /// The partitions whose groups are kept here.
+    /// The partitions that this shard coordinates.
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
-        self.hosts.borrow().keys().copied().collect()
+        self.runtimes.borrow().keys().copied().collect()
     }
 
-    /// How far the groups of one of them have come; nothing while it reads its log.
-    pub(crate) fn progress(&self, of: PartitionId) -> Vec<Progress> {
-        let host = self.hosts.borrow().get(&of).cloned();
-        host.and_then(|host| host.look(|groups| groups.progress()).ok()).unwrap_or_default()
-    }
-
-    /// What `look` sees in every host whose log can be read.
+    /// What `look` sees in every runtime whose log can be read.
     ///
     /// # Errors
     /// While one is being read.
-    pub(crate) fn look_at_all<R>(
-        &self,
-        look: impl Fn(&Groups) -> R,
-    ) -> Result<Vec<R>, Unavailable> {
+    pub(crate) fn look_at_all<R>(&self, look: impl Fn(&S) -> R) -> Result<Vec<R>, Unavailable> {
         let all = self.all();
-        let seen = all.iter().map(|host| host.look(|groups| look(groups)));
+        let seen = all.iter().map(|runtime| runtime.look(|state| look(state)));
         seen.filter(|seen| !matches!(seen, Err(Unavailable::NotCoordinator))).collect()
     }
 }

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use engine::group::{Groups, OffsetsWanted, Reply, Request};
 
 use super::Shard;
-use crate::coordinator::{Host, Unavailable, partition_of};
+use crate::coordinator::{CoordinatorRuntime, Unavailable, partition_of};
 
 /// Turns to the coordinator of `group`, wherever it is.
 async fn turn_to<R: Send + 'static>(
     here: &Rc<Shard>,
     group: &str,
-    act: impl FnOnce(&Rc<Host>) -> Result<R, Unavailable> + Send + 'static,
+    act: impl FnOnce(&Rc<CoordinatorRuntime<Groups>>) -> Result<R, Unavailable> + Send + 'static,
 ) -> Result<R, Unavailable> {
     let id = partition_of(&here.replicas.node.state(), group).ok_or(Unavailable::NotCoordinator)?;
-    let done = here.on_owner(id, move |shard| act(&shard.coordinator.host(id)?)).await;
+    let done = here.on_owner(id, move |shard| act(&shard.coordinator.runtime(id)?)).await;
     done.unwrap_or(Err(Unavailable::NotCoordinator))
 }
 
@@ -25,7 +25,7 @@ pub(crate) async fn ask(
     group: &str,
     request: Request,
 ) -> Result<Reply, Unavailable> {
-    let asked = turn_to(here, group, move |host| host.ask(request)).await?;
+    let asked = turn_to(here, group, move |runtime| runtime.ask(request)).await?;
     asked.await.unwrap_or(Err(Unavailable::NotCoordinator))
 }
 
@@ -35,7 +35,7 @@ pub(crate) async fn look<R: Send + 'static>(
     group: &str,
     look: impl FnOnce(&mut Groups) -> R + Send + 'static,
 ) -> Result<R, Unavailable> {
-    turn_to(here, group, move |host| host.look(look)).await
+    turn_to(here, group, move |runtime| runtime.look(look)).await
 }
 
 /// Waits until none of these offsets of `group` is on its way to the replicas (KIP-447).
@@ -45,6 +45,9 @@ pub(crate) async fn settle(
     wanted: &OffsetsWanted,
 ) -> Result<(), Unavailable> {
     let (id, wanted) = (Arc::clone(group), wanted.clone());
-    let settled = turn_to(here, group, move |host| host.settle(&id, &wanted)).await?;
+    let settled = turn_to(here, group, move |runtime| {
+        runtime.settle(|groups| groups.is_stable(&id, &wanted))
+    })
+    .await?;
     settled.await.unwrap_or(Err(Unavailable::NotCoordinator))
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use config::BrokerConfig;
 use engine::TopicId;
+use engine::group::Groups;
 use engine::metadata::CONSUMER_OFFSETS;
 use engine::session::{FetchSessions, SessionConfig};
 
@@ -87,18 +88,18 @@ impl ShardBuilder {
 /// The services of one shard. Lives in an [`Rc`] on its thread.
 pub(crate) struct Shard {
     pub(crate) replicas: Rc<ReplicaManager>,
-    pub(crate) coordinator: Coordinator,
+    pub(crate) coordinator: Coordinator<Groups>,
     replication: Replication,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
     /// Carries this shard's client requests to the active controller.
     pub(crate) channel: ControllerChannel,
     pub(crate) tracer: Tracer,
-    /// Where all connections of this shard read into.
+    /// The read buffer that this shard's connections share.
     pub(crate) scratch: Rc<RefCell<Vec<u8>>>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).
     pub(crate) sessions: RefCell<FetchSessions>,
-    /// What the followers' sessions among them have to look at.
+    /// The changed partitions of each follower session, by session id.
     pub(crate) news: RefCell<BTreeMap<i32, Arc<DirtyPartitions>>>,
 }
 

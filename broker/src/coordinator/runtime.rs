@@ -1,12 +1,11 @@
-//! Carries out what [`Groups`] decides: appends its records, releases its replies when they are
-//! committed, lets its time pass.
+//! Runs the state machine of one partition of an internal topic: loads it, appends its records, sends replies
+//! once they are committed, and runs its timers.
 //!
-//! What could not be written is not begun, so nothing has to be undone: while too few replicas of the log are in sync,
-//! whatever may change a group is refused and the groups' time stands still, but heartbeats and committed offsets are
-//! answered. Time stands still as well while this broker may not lead, which refuses everybody.
+//! While the log cannot accept writes, requests that may change the state are rejected and timers are paused.
+//! Reads are still served, unless the broker has lost its leader lease.
 //!
-//! Memory runs ahead of the log between a step and its commit. If a write fails all the same, everything that was
-//! not released is answered `NOT_COORDINATOR`, and the groups are loaded again from the log.
+//! Memory is ahead of the log between a step and its commit. If a write fails, all pending requests get
+//! `NOT_COORDINATOR` and the state is reloaded from the log.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -14,14 +13,14 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::group::{Effects, Groups, OffsetsWanted, Reply, Request, Token};
+use engine::group::Token;
 use engine::log::admit::Origin;
-use engine::metadata::CONSUMER_OFFSETS;
 use engine::{Now, Offset, TopicId};
 use tokio::sync::{Notify, oneshot};
 use wire::record::{BatchBuilder, Codec};
 use world::tasks::spawn_local;
 
+use super::state_machine::{CoordinatorShard, Effects};
 use super::{Unavailable, load};
 use crate::ids::PartitionId;
 use crate::memory::{Allowance, Held};
@@ -32,30 +31,30 @@ use crate::tier::Tiers;
 /// Pause before a log that could not be read or written is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-type Told<T> = Result<T, Unavailable>;
+type CoordinatorResult<T> = Result<T, Unavailable>;
 
-/// The groups of one partition of `__consumer_offsets`.
-pub(crate) struct Host {
+/// The coordinator of one partition that this broker leads.
+pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     id: PartitionId,
     replicas: Weak<ReplicaManager>,
     tiers: Arc<Tiers>,
     memory: Allowance,
     /// `None` while loading.
-    active: RefCell<Option<Active>>,
-    log: Cell<Log>,
-    /// Since when somebody was refused because nothing can be written: time stands still.
+    active: RefCell<Option<Active<S>>>,
+    log: Cell<LoadState>,
+    /// Since when timers are paused because the log rejects writes.
     refused_since: Cell<Option<Duration>>,
-    /// Topics that were deleted, and whose offsets are yet to go.
+    /// Deleted topics that the state machine has not processed yet.
     deleted: RefCell<Vec<(Arc<str>, TopicId)>>,
     closed: Cell<bool>,
-    /// A reply may be due, or time may have to pass earlier than was thought.
-    stirred: Notify,
+    /// Wakes the timer task to recompute its deadline.
+    wakeup: Notify,
     releases_due: Notify,
 }
 
-/// What became of reading the log.
+/// The result of the last attempt to load the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Log {
+enum LoadState {
     /// Nobody has tried yet.
     Unread,
     Read,
@@ -63,70 +62,70 @@ enum Log {
     Unreadable,
 }
 
-struct Active {
-    groups: Groups,
-    /// What members have of the memory.
+struct Active<S: CoordinatorShard> {
+    state: S,
+    /// The state's share of the memory budget.
     held: Held,
     next_token: u64,
-    /// Requests whose replies the groups owe.
-    open: BTreeMap<Token, oneshot::Sender<Told<Reply>>>,
+    /// Requests that the state machine has not answered yet.
+    open: BTreeMap<Token, oneshot::Sender<CoordinatorResult<S::Reply>>>,
     /// Replies in the order of the steps, each behind the append that it rests on.
     releases: VecDeque<Release>,
 }
 
 struct Release {
     committed: Option<oneshot::Receiver<AppendOutcome>>,
-    send: Box<dyn FnOnce(Told<()>)>,
+    send: Box<dyn FnOnce(CoordinatorResult<()>)>,
 }
 
-impl Host {
+impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(super) fn start(
         replicas: &Rc<ReplicaManager>,
         tiers: &Arc<Tiers>,
         memory: &Allowance,
         id: PartitionId,
     ) -> Rc<Self> {
-        let host = Rc::new(Self {
+        let runtime = Rc::new(Self {
             id,
             replicas: Rc::downgrade(replicas),
             tiers: Arc::clone(tiers),
             memory: memory.clone(),
             active: RefCell::new(None),
-            log: Cell::new(Log::Unread),
+            log: Cell::new(LoadState::Unread),
             refused_since: Cell::new(None),
             deleted: RefCell::default(),
             closed: Cell::new(false),
-            stirred: Notify::new(),
+            wakeup: Notify::new(),
             releases_due: Notify::new(),
         });
         // Partitions are opened by their first request, which must not be refused for that.
-        if let Some(groups) = load::empty(replicas, id) {
-            host.log.set(Log::Read);
-            host.activate(replicas, groups);
+        if let Some(state) = load::empty(replicas, id) {
+            runtime.log.set(LoadState::Read);
+            runtime.activate(replicas, state);
         }
-        spawn_local(Rc::clone(&host).live());
-        spawn_local(Rc::clone(&host).release());
-        host
+        spawn_local(Rc::clone(&runtime).run());
+        spawn_local(Rc::clone(&runtime).release());
+        runtime
     }
 
     /// Whether it is about to read its log for the first time.
     pub(super) fn is_beginning(&self) -> bool {
-        self.log.get() == Log::Unread
+        self.log.get() == LoadState::Unread
     }
 
     /// Why it cannot be asked while it is not active.
     fn unavailable(&self) -> Unavailable {
         match self.log.get() {
-            Log::Unread | Log::Read => Unavailable::Loading,
-            Log::Unreadable => Unavailable::NotCoordinator,
+            LoadState::Unread | LoadState::Read => Unavailable::Loading,
+            LoadState::Unreadable => Unavailable::NotCoordinator,
         }
     }
 
     /// Whether the log would take records now.
-    fn check_log(&self, replicas: &Rc<ReplicaManager>) -> Told<()> {
+    fn check_log(&self, replicas: &Rc<ReplicaManager>) -> CoordinatorResult<()> {
         let taken = replicas.takes_batches(self.id, Origin::Coordinator, Acks::All);
         if taken.is_err() {
-            self.stand_still(replicas.now());
+            self.pause_timers(replicas.now());
         }
         taken.map_err(|refused| match refused {
             Refused::NotEnoughReplicas { .. } => Unavailable::TooFewReplicas,
@@ -137,65 +136,68 @@ impl Host {
         })
     }
 
-    /// Somebody is refused because nothing can be written: from the first one on time does not count.
-    pub(super) fn stand_still(&self, now: Now) {
+    /// Pauses timers because a request was rejected for an unwritable log.
+    pub(super) fn pause_timers(&self, now: Now) {
         if self.refused_since.get().is_none() {
             self.refused_since.set(Some(now.tick));
             // Whoever lets time pass has to see when that ends.
-            self.stirred.notify_one();
+            self.wakeup.notify_one();
         }
     }
 
-    /// The log takes records: before anything else happens, all that is due is put off by the time that did not count.
-    fn go_on(&self, groups: &mut Groups, now: Now) {
+    /// Extends all timers by the length of the pause. Must precede the next step.
+    fn resume_timers(&self, state: &mut S, now: Now) {
         if let Some(since) = self.refused_since.take() {
-            groups.put_off(now.tick.saturating_sub(since), now);
+            state.on_resumed(now.tick.saturating_sub(since), now);
         }
     }
 
     /// Takes a request; the answer comes through the channel.
-    pub(crate) fn ask(&self, request: Request) -> Told<oneshot::Receiver<Told<Reply>>> {
+    pub(crate) fn ask(
+        &self,
+        request: S::Request,
+    ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
         let replicas = self.replicas.upgrade().ok_or(Unavailable::NotCoordinator)?;
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         self.check_log(&replicas)?;
         let now = replicas.now();
-        self.go_on(&mut active.groups, now);
+        self.resume_timers(&mut active.state, now);
         let token = Token(active.next_token);
         active.next_token += 1;
         let (tell, told) = oneshot::channel();
         active.open.insert(token, tell);
-        let effects = active.groups.step(token, request, now);
-        self.carry_out(&replicas, active, effects);
+        let effects = active.state.on_request(token, request, now);
+        self.execute(&replicas, active, effects);
         Ok(told)
     }
 
-    /// What is answered at once, because nothing of it is written.
-    pub(crate) fn look<R>(&self, look: impl FnOnce(&mut Groups) -> R) -> Told<R> {
+    /// Runs an operation that writes no records, and so needs no commit.
+    pub(crate) fn look<R>(&self, look: impl FnOnce(&mut S) -> R) -> CoordinatorResult<R> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        let before = active.groups.next_deadline();
-        let seen = look(&mut active.groups);
-        if active.groups.next_deadline() != before {
-            self.stirred.notify_one();
+        let before = active.state.deadline();
+        let seen = look(&mut active.state);
+        if active.state.deadline() != before {
+            self.wakeup.notify_one();
         }
         Ok(seen)
     }
 
-    /// Tells through the channel when none of these offsets is on its way any more.
+    /// Completes at once if `is_stable` holds, and otherwise when all pending writes are committed.
     pub(crate) fn settle(
         &self,
-        group: &str,
-        wanted: &OffsetsWanted,
-    ) -> Told<oneshot::Receiver<Told<()>>> {
+        is_stable: impl FnOnce(&S) -> bool,
+    ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         let (tell, told) = oneshot::channel();
-        let send: Box<dyn FnOnce(Told<()>)> = Box::new(move |committed: Told<()>| {
-            // The asker may have gone.
-            let _ = tell.send(committed);
-        });
-        if active.groups.is_stable(group, wanted) {
+        let send: Box<dyn FnOnce(CoordinatorResult<()>)> =
+            Box::new(move |committed: CoordinatorResult<()>| {
+                // The asker may have gone.
+                let _ = tell.send(committed);
+            });
+        if is_stable(&active.state) {
             send(Ok(()));
         } else {
             self.queue(active, None, send);
@@ -203,28 +205,28 @@ impl Host {
         Ok(told)
     }
 
-    /// Has offsets of these topics go, as soon as that can be written.
+    /// Queues deleted topics until the log accepts writes.
     pub(super) fn topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         self.deleted.borrow_mut().extend_from_slice(topics);
-        self.stirred.notify_one();
+        self.wakeup.notify_one();
     }
 
     pub(super) fn close(&self) {
         self.closed.set(true);
         self.abandon();
-        self.stirred.notify_one();
+        self.wakeup.notify_one();
         self.releases_due.notify_one();
     }
 
     /// Appends the records as one batch, and queues the replies behind it.
-    fn carry_out(&self, replicas: &Rc<ReplicaManager>, active: &mut Active, effects: Effects) {
-        active.held.keep(active.groups.member_bytes());
+    fn execute(&self, replicas: &Rc<ReplicaManager>, active: &mut Active<S>, effects: Effects<S>) {
+        active.held.keep(active.state.memory_bytes());
         let Effects { records, replies } = effects;
         let committed = (!records.is_empty()).then(|| {
             let mut batch = BatchBuilder::new(Codec::None);
             let timestamp = replicas.now().wall_ms;
             for record in records {
-                batch.push(&record.into_record(timestamp));
+                batch.push(&S::encode(record, timestamp));
             }
             let (tell, told) = oneshot::channel();
             replicas.append(self.id, batch.finish(), Origin::Coordinator, Acks::All, tell);
@@ -235,7 +237,7 @@ impl Host {
                 .into_iter()
                 .filter_map(|(token, reply)| Some((active.open.remove(&token)?, reply)))
                 .collect();
-            let send = Box::new(move |committed: Told<()>| {
+            let send = Box::new(move |committed: CoordinatorResult<()>| {
                 for (tell, reply) in replies {
                     // The asker may have gone.
                     let _ = tell.send(committed.map(|()| reply));
@@ -243,15 +245,15 @@ impl Host {
             });
             self.queue(active, committed, send);
         }
-        self.stirred.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// At once if nothing has to be waited for.
     fn queue(
         &self,
-        active: &mut Active,
+        active: &mut Active<S>,
         committed: Option<oneshot::Receiver<AppendOutcome>>,
-        send: Box<dyn FnOnce(Told<()>)>,
+        send: Box<dyn FnOnce(CoordinatorResult<()>)>,
     ) {
         if committed.is_none() && active.releases.is_empty() {
             send(Ok(()));
@@ -286,7 +288,7 @@ impl Host {
                 Ok(()) => {
                     let release = self.active.borrow_mut().as_mut().and_then(|active| {
                         if has_records {
-                            active.groups.committed();
+                            active.state.on_committed();
                         }
                         active.releases.pop_front()
                     });
@@ -295,16 +297,16 @@ impl Host {
                     }
                 }
                 Err(error) => {
-                    let partition = format!("{CONSUMER_OFFSETS}-{}", self.id.index);
-                    tracing::error!(%partition, error, "cannot write group state");
+                    let partition = format!("{}-{}", S::TOPIC, self.id.index);
+                    tracing::error!(%partition, error, "cannot write {} state", S::NOUN);
                     self.abandon();
-                    self.stirred.notify_one();
+                    self.wakeup.notify_one();
                 }
             }
         }
     }
 
-    /// Memory is ahead of the log, or the broker stops: everybody who waits is sent away.
+    /// Drops the state and fails all pending requests.
     fn abandon(&self) {
         let Some(active) = self.active.borrow_mut().take() else { return };
         for release in active.releases {
@@ -315,44 +317,44 @@ impl Host {
         }
     }
 
-    /// Loads, then lets time pass; again after a failure.
-    async fn live(self: Rc<Self>) {
+    /// Loads the state and runs its timers. Starts over after a failure.
+    async fn run(self: Rc<Self>) {
         while !self.closed.get() {
             let Some(replicas) = self.replicas.upgrade() else { return };
             let is_active = self.active.borrow().is_some();
             let loaded = if is_active { Ok(()) } else { self.load(&replicas).await };
             match loaded {
                 Ok(()) if self.closed.get() => return,
-                Ok(()) => self.pass_time(&replicas).await,
+                Ok(()) => self.run_timers(&replicas).await,
                 Err(error) => {
-                    let partition = format!("{CONSUMER_OFFSETS}-{}", self.id.index);
-                    tracing::error!(%partition, error, "cannot load groups");
+                    let partition = format!("{}-{}", S::TOPIC, self.id.index);
+                    tracing::error!(%partition, error, "cannot load {}s", S::NOUN);
                 }
             }
             replicas.node.world.clock.sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Replays the log and starts serving its groups.
+    /// Replays the log and starts serving.
     async fn load(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) -> Result<(), String> {
-        let loaded = load::groups(replicas, &self.tiers, self.id).await;
-        self.log.set(if loaded.is_ok() { Log::Read } else { Log::Unreadable });
-        let (groups, end) = loaded?;
+        let loaded = load::replay_log(replicas, &self.tiers, self.id).await;
+        self.log.set(if loaded.is_ok() { LoadState::Read } else { LoadState::Unreadable });
+        let (state, end) = loaded?;
         self.until_committed(replicas, end).await;
-        self.activate(replicas, groups);
+        self.activate(replicas, state);
         Ok(())
     }
 
-    fn activate(self: &Rc<Self>, replicas: &Rc<ReplicaManager>, mut groups: Groups) {
-        let effects = groups.loaded(replicas.now());
+    fn activate(self: &Rc<Self>, replicas: &Rc<ReplicaManager>, mut state: S) {
+        let effects = state.on_loaded(replicas.now());
         let mut active = Active {
-            groups,
+            state,
             held: self.memory.hold(0),
             next_token: 0,
             open: BTreeMap::new(),
             releases: VecDeque::new(),
         };
-        self.carry_out(replicas, &mut active, effects);
+        self.execute(replicas, &mut active, effects);
         if !self.closed.get() {
             *self.active.borrow_mut() = Some(active);
             self.releases_due.notify_one();
@@ -361,10 +363,10 @@ impl Host {
 
     /// Whether the last attempt to read the log failed.
     pub(super) fn is_unreadable(&self) -> bool {
-        self.log.get() == Log::Unreadable
+        self.log.get() == LoadState::Unreadable
     }
 
-    /// What was read from the log may be lost until it is committed, and so is told to nobody before.
+    /// Waits for the high watermark, because replayed records may be lost until they are committed.
     async fn until_committed(&self, replicas: &Rc<ReplicaManager>, end: Offset) {
         while !self.closed.get() {
             let wait = FetchWait::new(1);
@@ -379,25 +381,26 @@ impl Host {
             }
             tokio::select! {
                 biased;
-                () = self.stirred.notified() => {}
+                () = self.wakeup.notified() => {}
                 () = wait.ready() => {}
             }
         }
     }
 
-    /// Ticks, expires and forgets until the groups are abandoned; not while the log takes nothing.
-    async fn pass_time(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) {
+    /// Runs timers, expiry and topic deletions until the state is dropped.
+    async fn run_timers(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) {
         let clock = &replicas.node.world.clock;
-        let mut expire_at = replicas.now().after(expiry_interval(replicas));
+        let expiry_interval = || S::expiry_interval(&replicas.node.state().settings.broker);
+        let mut expire_at = replicas.now().after(expiry_interval());
         loop {
             let deadline = match &*self.active.borrow() {
-                Some(active) => active.groups.next_deadline(),
+                Some(active) => active.state.deadline(),
                 None => return,
             };
             let wake_at = deadline.map_or(expire_at, |deadline| deadline.min(expire_at));
             tokio::select! {
                 biased;
-                () = self.stirred.notified() => {}
+                () = self.wakeup.notified() => {}
                 () = clock.sleep_until(wake_at) => {}
             }
             let now = replicas.now();
@@ -407,35 +410,28 @@ impl Host {
             }
             if self.check_log(replicas).is_err() {
                 clock.sleep(RETRY_PAUSE).await;
-                self.stirred.notify_one();
+                self.wakeup.notify_one();
                 continue;
             }
             let mut active = self.active.borrow_mut();
             let Some(active) = active.as_mut() else { return };
-            self.go_on(&mut active.groups, now);
+            self.resume_timers(&mut active.state, now);
             let deleted = self.deleted.take();
             let mut more = !deleted.is_empty();
             while more {
-                let (effects, rest) = active.groups.topics_deleted(&deleted);
-                self.carry_out(replicas, active, effects);
+                let (effects, rest) = active.state.on_topics_deleted(&deleted);
+                self.execute(replicas, active, effects);
                 more = rest;
             }
-            if active.groups.next_deadline().is_some_and(|deadline| deadline <= now.tick) {
-                let effects = active.groups.tick(now);
-                self.carry_out(replicas, active, effects);
+            if active.state.deadline().is_some_and(|deadline| deadline <= now.tick) {
+                let effects = active.state.on_tick(now);
+                self.execute(replicas, active, effects);
             }
             if expire_at <= now.tick {
-                let (effects, more) = active.groups.expire(now);
-                self.carry_out(replicas, active, effects);
-                expire_at = if more { now.tick } else { now.after(expiry_interval(replicas)) };
+                let (effects, more) = active.state.remove_expired(now);
+                self.execute(replicas, active, effects);
+                expire_at = if more { now.tick } else { now.after(expiry_interval()) };
             }
         }
     }
-}
-
-fn expiry_interval(replicas: &ReplicaManager) -> Duration {
-    let state = replicas.node.state();
-    Duration::from_millis(
-        state.settings.broker.offsets_retention_check_interval_ms.unsigned_abs().max(1),
-    )
 }
