@@ -34,7 +34,7 @@ impl Node {
         Arc::clone(&self.states.borrow())
     }
 
-    /// To follow the state.
+    /// Subscribes to metadata changes.
     pub(crate) fn states(&self) -> watch::Receiver<Arc<State>> {
         self.states.clone()
     }
@@ -44,14 +44,14 @@ impl Node {
         self.leaderships.borrow().clone()
     }
 
-    /// To follow it.
+    /// Subscribes to changes of the active controller.
     pub(crate) fn leaderships(&self) -> watch::Receiver<Leadership> {
         self.leaderships.clone()
     }
 
-    /// Whom clients are told to be the controller: as in Kafka with KRaft, a broker that passes on what is the
-    /// controller's, as every broker does. It is one of those that clients are told of, or they look for it in vain:
-    /// the active controller may be no broker, or have yet to open its logs.
+    /// The controller id for Metadata responses. As in KRaft, any broker will do, because all of them forward
+    /// requests. It must be a live broker: the active controller may be a dedicated one, or still be loading its
+    /// logs.
     pub(crate) fn advertised_controller(&self) -> BrokerId {
         let known = self.leadership().leader.unwrap_or(self.id);
         let image = &self.state().image;
@@ -59,8 +59,7 @@ impl Node {
         image.live_brokers().map(|(id, _)| id).min_by_key(|id| *id != known).unwrap_or(known)
     }
 
-    /// Where another node is reached: by the first listener that it has registered, or as the settings name
-    /// the voters.
+    /// A node's first registered listener, or else its address in `controller.quorum.voters`.
     pub(crate) fn address_of(&self, node: BrokerId) -> Option<(String, u16)> {
         let state = self.state();
         let registered = state.image.broker(node).and_then(|broker| broker.listeners.first());

@@ -23,7 +23,7 @@ pub(crate) enum AskError {
     Client(#[from] client::Error),
 }
 
-/// The way to the active controller.
+/// Calls the controller directly if it is active on this node, and otherwise over a cached connection.
 pub(crate) struct ControllerChannel {
     local: Arc<ActiveController>,
     open: RefCell<Option<(BrokerId, Connection)>>,
@@ -34,8 +34,8 @@ impl ControllerChannel {
         Self { local: Arc::clone(local), open: RefCell::default() }
     }
 
-    /// Asks the active controller, once. An error code in the answer is the caller's to read: it may
-    /// have ceased to be the controller meanwhile.
+    /// Sends a request without retrying. The caller checks the response's error code, because the controller may
+    /// have changed.
     pub(crate) async fn ask<R: Ask>(
         &self,
         request: R,
@@ -47,7 +47,7 @@ impl ControllerChannel {
         self.ask_there(&request, timeout).await
     }
 
-    /// Asks the active controller what only a connection can carry.
+    /// Sends a request that has no local equivalent, such as an Envelope.
     pub(crate) async fn pass_on<R: Request>(
         &self,
         request: &R,
@@ -94,7 +94,7 @@ impl ControllerChannel {
     }
 }
 
-/// Completes when somebody else than `leader` leads, or nobody.
+/// Completes when `leader` is no longer the active controller.
 async fn another(leaderships: &mut watch::Receiver<Leadership>, leader: BrokerId) {
     while leaderships.borrow_and_update().leader == Some(leader) {
         if leaderships.changed().await.is_err() {

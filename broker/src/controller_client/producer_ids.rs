@@ -7,7 +7,7 @@ use wire::AllocateProducerIdsRequest;
 
 use super::{AskError, BrokerLifecycle, ControllerChannel};
 
-/// Producer ids that this broker may still give away.
+/// The unused part of a block.
 #[derive(Clone, Copy, Debug, Default)]
 struct ProducerIds {
     next: i64,
@@ -30,7 +30,7 @@ pub(crate) struct ProducerIdManager {
 }
 
 impl ProducerIdManager {
-    /// A producer id that nobody had before (KIP-98), from a block that the controller gave.
+    /// Returns an unused producer id (KIP-98), requesting a new block if needed.
     pub(crate) async fn next_producer_id(
         &self,
         channel: &ControllerChannel,

@@ -12,7 +12,7 @@ use crate::tier;
 /// What is led here, added up.
 #[derive(Debug, Default)]
 pub(super) struct PartitionStats {
-    /// By [`super::Topics::counted_as`].
+    /// By the index of their topic in the counters.
     pub(super) topics: BTreeMap<usize, Logs>,
     /// How many records the follower lacks that is furthest behind.
     pub(super) replica_lag: i64,

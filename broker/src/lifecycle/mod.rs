@@ -8,7 +8,7 @@ use world::watch;
 
 pub(crate) use not_ready::NotReadyReason;
 
-/// Where a broker is in its life.
+/// The phase of the broker process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Starting = 0,
@@ -57,19 +57,19 @@ impl Lifecycle {
         self.phase() != Phase::Starting
     }
 
-    /// Everything is loaded: clients are served, unless the broker stops by now.
+    /// Starts serving clients, unless shutdown has begun.
     pub(crate) fn set_ready(&self) {
         let (starting, ready) = (Phase::Starting as usize, Phase::Ready as usize);
         let _ = self.phase.compare_exchange(starting, ready, Ordering::AcqRel, Ordering::Relaxed);
     }
 
-    /// Tells everybody to come to an end.
+    /// Signals all tasks to shut down.
     pub(crate) fn begin_stop(&self) {
         self.phase.store(Phase::Stopping as usize, Ordering::Release);
         self.stopping.send(true);
     }
 
-    /// Has all shards end at once.
+    /// Stops all shards immediately, as in a crash.
     pub(crate) fn kill(&self) {
         self.killed.send(true);
     }

@@ -2,22 +2,22 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What is in the way, if anything is. Cheap to clone.
+/// The current reason, if any. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct NotReadyReason(Arc<Mutex<Option<String>>>);
 
 impl NotReadyReason {
-    /// This is in the way.
+    /// Sets the reason.
     pub(crate) fn tell(&self, why: String) {
         *self.lock() = Some(why);
     }
 
-    /// Nothing is in the way any more.
+    /// Clears the reason.
     pub(crate) fn clear(&self) {
         self.lock().take();
     }
 
-    /// What is in the way.
+    /// The current reason.
     pub(crate) fn why(&self) -> Option<String> {
         self.lock().clone()
     }

@@ -35,14 +35,14 @@ pub(crate) struct LogManager {
     pub(crate) damage: CorruptReads,
     pub(crate) storage: StorageUse,
     pub(crate) disk_failure: DiskFailure,
-    /// Whose turn it is to compact a log.
+    /// Allows one compaction at a time.
     pub(crate) cleaning: Semaphore,
-    /// What memory there is for that.
+    /// The memory budget for compaction.
     cleaner_budget: usize,
     /// Bytes of recent records that each shard keeps in memory.
     pub(crate) tail_budget: usize,
-    /// Which topic holds the folder of a name. A topic that is deleted and created again is another
-    /// one, on another shard, and must not write into a folder that is about to be removed.
+    /// The topic that owns each partition directory. A recreated topic may be on another shard, and must not write
+    /// into a directory that is about to be deleted.
     folders: Mutex<BTreeMap<TopicPartition, TopicId>>,
     /// Whether the data directory is on a case-insensitive file system.
     pub(crate) ignores_case: bool,
@@ -101,19 +101,19 @@ impl LogManager {
         }
     }
 
-    /// The folder is about to be removed: nobody takes it, not even a new replica of the same topic.
+    /// Blocks a directory that is about to be deleted, even for a new replica of the same topic.
     pub(crate) fn close_folder(&self, name: &TopicPartition) {
         let mut folders = self.folders.lock().expect("no panic while it is held");
         folders.insert(self.folder_key(name), Uuid::ZERO);
     }
 
-    /// The folder is gone from its name.
+    /// Frees the name of a directory that was deleted or moved.
     pub(crate) fn release_folder(&self, name: &TopicPartition) {
         self.folders.lock().expect("no panic while it is held").remove(&self.folder_key(name));
     }
 
-    /// Waits until no folder belongs to these topics any more, at most for `patience`. One that opens its logs
-    /// removes none before it is done.
+    /// Waits up to `patience` for the directories of these topics to be deleted. A starting broker deletes none, so
+    /// it does not wait.
     pub(crate) async fn folders_released(&self, topics: &[TopicId], patience: Duration) {
         const STEP: Duration = Duration::from_millis(1);
         let deadline = self.node.world.clock.tick().saturating_add(patience);
@@ -127,7 +127,7 @@ impl LogManager {
         }
     }
 
-    /// The disk has failed, or is full where that cannot be waited for.
+    /// Reports a failed disk, or a full one where the caller cannot wait for space.
     pub(crate) fn report_disk_error(&self, why: &impl ToString, is_full: bool) {
         if is_full {
             self.disk_failure.tell_of_full(why);
@@ -136,7 +136,7 @@ impl LogManager {
         }
     }
 
-    /// Tells the next start what a failed disk may have lost.
+    /// Records for the next start that a failed disk may have lost writes.
     pub(crate) fn distrust_disk(&self) {
         if self.disk_failure.may_have_lost() {
             previous_broker_epoch::forget(&*self.node.world.disk, self.log_dir.path());
@@ -144,7 +144,7 @@ impl LogManager {
         }
     }
 
-    /// The most that a table of keys may take.
+    /// The size limit of the cleaner's offset map.
     pub(crate) fn cleaner_bytes_max(&self) -> usize {
         let wanted = self.node.state().settings.broker.cleaner_buffer_bytes;
         usize::try_from(wanted).unwrap_or(0).min(self.cleaner_budget)

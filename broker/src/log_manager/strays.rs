@@ -1,7 +1,7 @@
 //! Moves aside partition directories that belong to no replica of this broker, and deletes them after a week.
 //!
 //! ```text
-//! found at the start ─┬─ of a replica of this broker ──► its log is opened (`logs`)
+//! found at the start ─┬─ of a replica of this broker ──► its log is opened
 //!                     └─ of no replica, or no topic ───► set aside
 //! a log that is damaged, and copied anew ──────────────► set aside ──► removed after a week
 //! ```

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Where the logs of others begin is asked for all the same (`replication/fetcher.rs`): what was deleted there makes
-//! room here. Who asks for that alone does not get in sync by it (`api/data/fetch.rs`).
+//! room here. Who asks for that alone does not get in sync by it (`log_reader/local.rs`).
 
 use super::ReplicaManager;
 

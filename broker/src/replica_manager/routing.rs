@@ -31,8 +31,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Appends a batch on whichever shard owns the partition, behind those that were given before; hears
-    /// how it ended.
+    /// Appends a batch on the shard that owns the partition. Batches are appended in call order.
     pub(crate) fn route_append(
         self: &Rc<Self>,
         id: PartitionId,
@@ -51,8 +50,7 @@ impl ReplicaManager {
         told
     }
 
-    /// Tells whichever shard owns the partition of a batch that was refused before it got there; behind what was given
-    /// to it before, as in [`Self::route_append`].
+    /// Reports a rejected batch to the partition's producer state, in order with [`Self::route_append`].
     pub(crate) fn route_refused(self: &Rc<Self>, id: PartitionId, header: Header) {
         let owner = id.shard(self.router.len());
         if owner == self.index {
@@ -62,8 +60,7 @@ impl ReplicaManager {
         }
     }
 
-    /// A read of a partition has failed: if something is damaged, it is replaced. Says whether somebody should
-    /// hear of it.
+    /// Reports a failed read, so that a corrupt log is replaced. Returns whether the caller should log the error.
     pub(crate) fn read_failed(&self, id: PartitionId, error: &ReadError) -> bool {
         if let Some(from) = error.damaged_from() {
             let report = move |replicas: &Rc<Self>| replicas.found_damage(id, from);

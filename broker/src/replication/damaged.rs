@@ -12,7 +12,7 @@
 //! and counts for no watermark, may lose records. Where nobody else has any the log stays as it is; what is not damaged is still served.
 //!
 //! Of a log that cannot even be opened nothing is: it gives up its standing all the same, so that nobody leads, which is
-//! counted, and a person can choose another replica. Until one leads it stays as it is, too (`shard/follow.rs`).
+//! counted, and a person can choose another replica. Until one leads it stays as it is, too (`replica_manager/apply_metadata.rs`).
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,27 +1,10 @@
-//! Copies the partitions that this broker follows.
+//! The replica fetchers of one shard, ISR updates, and the replacement of corrupt replicas.
 //!
-//! ```text
-//! metadata change ─► Replication::assign(partition, leader)
-//!                          │
-//!                          ▼            Fetch, one session per fetcher
-//!       FetcherKey { leader, counts } ─ Fetcher ─────────────────────────► the leader
-//!                                    │   ◄──────────────────────────
-//!                                    ▼
-//!             Partition::append_as_follower: append, cut, watermark ─► write ─► (flush) ─► next Fetch
-//! ```
+//! Followers with the same [`FetcherKey`] share a fetcher and its fetch session. The leader counts all records
+//! below a fetch offset as replicated. Where only flushed records count ([`crate::partition::Counts`]), the next
+//! Fetch therefore waits for the flush.
 //!
-//! What a follower asks for is what it vouches for: the leader counts everything below a fetch offset as
-//! held by the follower. Which copies count is a matter of the fetcher ([`Counts`]); where only those do that are
-//! on disk, the next Fetch waits until they are.
-//!
-//! | file | what is there |
-//! | --- | --- |
-//! | `fetcher` | the loop of one fetcher |
-//! | `session` | the incremental fetch session, as its client (KIP-227) |
-//! | `isr` | proposes changes of the in-sync replicas to the controller |
-//! | `damaged` | replaces damaged logs by those of other replicas |
-//!
-//! What a response means for one log is decided by [`engine::replication::follower`].
+//! [`engine::replication::follower`] decides what a response means for each log.
 
 mod damaged;
 mod fetcher;

@@ -1,6 +1,6 @@
 //! The table of metrics, by subject.
 
-/// Declares the rows of a subject (`exposition::rows`), which are read from a [`Seen`].
+/// Declares the rows of a subject (`exposition::rows`), which are read from a [`Scrape`].
 macro_rules! metrics {
     ($($rows:tt)*) => {
         pub(super) const ROWS: &[exposition::Row<crate::exporter::scrape::Scrape>] =
