@@ -1,12 +1,10 @@
-//! The command line.
+//! The root parser, and the dispatch to subcommands.
 
-use std::time::Duration;
+use clap::{CommandFactory, Parser, Subcommand};
 
-use clap::{Parser, Subcommand};
-
-use crate::commands;
-use crate::logging::LogFormat;
-use crate::{session, up};
+use crate::failure::Failure;
+use crate::logging::{self, LogFormat};
+use crate::{commands, up};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM_COMMIT"), ")");
 
@@ -67,51 +65,38 @@ pub(crate) enum Command {
     Completions(commands::completions::CompletionsArgs),
 }
 
-/// How the brokers are reached.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Connect {
-    /// Bootstrap servers, separated by commas; the default port is 9092
-    #[arg(
-        short,
-        long,
-        global = true,
-        env = "KLAMM_BOOTSTRAP",
-        hide_env_values = true,
-        value_name = "HOST:PORT",
-        value_delimiter = ',',
-        value_parser = with_default_port,
-        aliases = ["brokers", "bootstrap-server"],
-        default_value = "127.0.0.1:9092"
-    )]
-    pub(crate) bootstrap: Vec<String>,
-
-    /// How long to wait for a response, and how long to retry [default: 10s; produce retries for 2m]
-    #[arg(long, global = true, value_name = "TIME", value_parser = session::duration)]
-    pub(crate) timeout: Option<Duration>,
-}
-
-/// Adds port 9092 to an address that has no port.
-fn with_default_port(address: &str) -> Result<String, std::convert::Infallible> {
-    let address = address.trim();
-    let lacks_port = address.ends_with(']') || !(address.is_empty() || address.contains(':'));
-    Ok(if lacks_port { format!("{address}:9092") } else { address.to_owned() })
-}
-
-/// Whether to wait for what goes on by itself, and how long.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Wait {
-    /// Wait for the operation to finish
-    #[arg(long = "wait")]
-    pub(crate) is_wanted: bool,
-    /// Maximum time to wait
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = session::duration)]
-    pub(crate) within: Duration,
+/// Runs what the command line names.
+pub(crate) fn run(args: Args) -> Result<(), Failure> {
+    let default_level = match &args.command {
+        Command::Broker(_) | Command::Operator(_) => "info",
+        // The live view shows events itself.
+        Command::Up(_) => "warn",
+        _ => "error",
+    };
+    logging::start(args.log_format, default_level)?;
+    match args.command {
+        Command::Up(args) => up::run(&args),
+        Command::Broker(args) => commands::broker::run(&args),
+        Command::Operator(args) => commands::operator::run(&args),
+        Command::Cluster(args) => commands::cluster::run(&args),
+        Command::Topic(args) => commands::topic::run(&args),
+        Command::Group(args) => commands::group::run(&args),
+        Command::Tier(args) => commands::tier::run(&args),
+        Command::Produce(args) => commands::produce::run(&args),
+        Command::Consume(args) => commands::consume::run(&args),
+        Command::Get(args) => commands::get::run(&args),
+        Command::Delete(args) => commands::delete::run(&args),
+        Command::Top(args) => commands::top::run(&args),
+        Command::Doctor(args) => commands::doctor::run(&args),
+        Command::Repair(command) => commands::repair::run(&command),
+        Command::Report(args) => commands::report::run(&args),
+        Command::Completions(args) => commands::completions::run(&args, Args::command()),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn what_the_build_knows_is_no_setting() {

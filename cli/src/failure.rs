@@ -64,11 +64,12 @@ impl Failure {
         &self.message
     }
 
-    /// Tells the person, and gives the exit code.
-    pub(crate) fn report(&self) -> ExitCode {
-        if self.kind != Kind::OutputClosed {
-            crate::output::note(self);
-        }
+    /// Whether the command ends without an error message.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.kind == Kind::OutputClosed
+    }
+
+    pub(crate) fn exit_code(&self) -> ExitCode {
         match self.kind {
             Kind::Failed => ExitCode::from(1),
             Kind::Usage => ExitCode::from(2),

@@ -21,12 +21,14 @@ mod facts;
 mod failure;
 mod kubectl;
 mod logging;
+mod options;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod output;
 mod screen;
 mod session;
 mod shell;
+mod status_file;
 mod up;
 mod user_file;
 
@@ -37,10 +39,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     use_small_pages();
     give_memory_back_soon();
-    let result = if is_plugin() { kubectl::run() } else { commands::run(args::Args::parse()) };
+    let result = if is_plugin() { kubectl::run() } else { args::run(args::Args::parse()) };
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
+        Err(failure) => {
+            if !failure.is_silent() {
+                output::note(&failure);
+            }
+            failure.exit_code()
+        }
     }
 }
 

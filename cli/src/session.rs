@@ -15,8 +15,8 @@ use world::real::{RealDisk, RealOptions};
 use world::tasks::spawn_local;
 use world::{Bucket, Dice, World};
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 #[cfg(feature = "otlp")]
 use crate::otlp::export;
 use crate::output;
@@ -142,11 +142,6 @@ pub(crate) async fn stop_asked() -> Result<(), Failure> {
         _ = terminate.recv() => {}
     }
     Ok(())
-}
-
-/// Reads `5s`, `200ms`, `1m`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    crds::Span(text.to_owned()).duration().map_err(|error| error.to_string())
 }
 
 /// Reads `key=value`.

@@ -9,8 +9,8 @@ use operator::cluster::cluster_key;
 use world::{Disk, World};
 
 use crate::failure::Failure;
-use crate::up::{data_dir_of, deletions, files, status_file};
-use crate::{output, session};
+use crate::up::{data_dir_of, deletions, files};
+use crate::{options, output, session, status_file};
 
 /// How often it is looked whether the resources have gone.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -31,7 +31,7 @@ pub(crate) struct DeleteArgs {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Maximum time to wait for the deletion
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = session::duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = options::duration)]
     timeout: Duration,
 }
 

@@ -7,12 +7,12 @@ use clap::ValueEnum;
 use crds::{Kind, Resource};
 use serde_json::json;
 
-use crate::args::Connect;
 use crate::commands::{group, topic};
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
-use crate::up::status_file::{self, StatusFile};
+use crate::status_file::{self, StatusFile};
 
 /// Show Clusters, Topics and ConsumerGroups with their conditions.
 #[derive(Debug, clap::Args)]

@@ -7,8 +7,8 @@ use client::admin::OffsetAt;
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 

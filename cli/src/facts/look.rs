@@ -7,16 +7,15 @@ use crds::Resource;
 
 use super::standing::gather;
 use super::{Facts, ResourceFacts, http};
-use crate::args::Connect;
 use crate::failure::Failure;
-use crate::session;
-use crate::up::status_file;
+use crate::options::{self, Connect};
+use crate::{session, status_file};
 
 /// Which cluster is looked at, and for how long.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct LookArgs {
     /// How long to sample throughput and group progress
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = session::duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = options::duration)]
     watch: Duration,
     #[command(flatten)]
     connect: Connect,

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::program::{Kubectl, name_of};
 use super::restart::pods_of;
-use crate::args::Wait;
 use crate::failure::Failure;
+use crate::options::Wait;
 use crate::output;
 
 /// Stop a broker for maintenance, keeping its pod and volume.

@@ -18,10 +18,10 @@
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::args::Wait;
 use crate::commands::{cluster, consume, doctor, group, produce, tier, top, topic};
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
+use crate::options::Wait;
 
 mod declare;
 mod drain;

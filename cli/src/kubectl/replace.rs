@@ -13,8 +13,8 @@ use serde_json::Value;
 use super::forward;
 use super::program::Kubectl;
 use super::restart::pods_of;
-use crate::args::{Connect, Wait};
 use crate::failure::Failure;
+use crate::options::{Connect, Wait};
 use crate::{output, session};
 
 /// How long nobody else is taken away, until the broker itself asks for it.

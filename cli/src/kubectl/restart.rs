@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use super::program::{Kubectl, name_of};
-use crate::args::Wait;
 use crate::failure::Failure;
+use crate::options::Wait;
 use crate::output;
 
 /// What the operator looks for on a pod.

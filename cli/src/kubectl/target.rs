@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::forward;
 use super::program::{name_of, text};
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::session;
 
 const BOOTSTRAP: &str = "bootstrap";

@@ -7,8 +7,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::args::Wait;
 use crate::failure::Failure;
+use crate::options::Wait;
 use crate::output;
 
 /// Between two looks at what is left.

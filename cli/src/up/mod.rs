@@ -29,7 +29,6 @@ mod resources;
 mod seat;
 mod settings;
 mod shrink;
-pub(crate) mod status_file;
 mod view;
 
 use figures::Figures;

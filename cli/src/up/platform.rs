@@ -21,9 +21,9 @@ use world::tasks::{Pool, blocking};
 use super::resources::Resources;
 use super::seat::{Here, Seat};
 use super::settings::{Brokers, CommandLine};
-use super::status_file::{self, StatusFile};
 use super::{UpArgs, data_dir_of, deletions, settings, shrink};
 use crate::failure::Failure;
+use crate::status_file::{self, StatusFile};
 
 /// The cluster without files.
 const DEFAULT_CLUSTER: &str = "local";

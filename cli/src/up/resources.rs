@@ -11,7 +11,7 @@ use crds::topic::TopicReason;
 use crds::{Condition, FieldError, Key, Kind, Resource};
 use serde_json::json;
 
-use super::status_file::{from_value, to_value};
+use crate::status_file::{from_value, to_value};
 
 /// All resources that we know.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use config::{ConfigError, Settings};
 use crds::Cluster;
 
 use super::UpArgs;
+use crate::status_file::BROKERS;
 
 /// Whoever starts a consumer at their desk waits for no second one.
 const ALONE: &str = "group.initial.rebalance.delay.ms=0";
@@ -111,9 +112,6 @@ fn nth(port: u16, id: i32) -> u16 {
     let further = u16::try_from(id - 1).unwrap_or(0);
     if port == 0 { 0 } else { port.saturating_add(further) }
 }
-
-/// Below it, brokers after the first one keep their data.
-pub(super) const BROKERS: &str = "brokers";
 
 /// Where broker `id` keeps its data.
 pub(super) fn dir_of(dir: &Path, id: i32) -> PathBuf {

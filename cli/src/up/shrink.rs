@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use world::Disk;
 
-use super::settings::{BROKERS, dir_of};
+use super::settings::dir_of;
+use crate::status_file::BROKERS;
 
 /// How many brokers have kept data below `dir`.
 pub(super) fn found(disk: &dyn Disk, dir: &Path) -> i32 {

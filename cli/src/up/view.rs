@@ -10,10 +10,10 @@ use world::World;
 
 use super::figures::Figures;
 use super::platform::Shown;
-use super::status_file;
 use crate::failure::Failure;
 use crate::output::{self, Table};
 use crate::screen::{Line, Screen, Tone};
+use crate::status_file;
 
 /// How often the screen is drawn.
 const EVERY: Duration = Duration::from_millis(500);

@@ -6,8 +6,8 @@ use client::Admin;
 use client::admin::{BalancePlan, PlannedChange, PlannedShare};
 use serde::Serialize;
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::{self, Connect};
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
@@ -29,7 +29,7 @@ pub(super) struct BalanceArgs {
     #[arg(long)]
     stop: bool,
     /// Maximum time to wait
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = session::duration)]
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = options::duration)]
     within: Duration,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]

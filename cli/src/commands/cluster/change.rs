@@ -5,8 +5,8 @@ use std::time::Duration;
 use client::Admin;
 use client::admin::{BrokerStanding, DrainMode};
 
-use crate::args::{Connect, Wait};
 use crate::failure::Failure;
+use crate::options::{Connect, Wait};
 use crate::{output, session};
 
 /// How often it is asked how far a drain is.

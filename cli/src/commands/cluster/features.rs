@@ -4,8 +4,8 @@ use client::Admin;
 use client::admin::{FeatureFacts, LevelChange};
 use serde::Serialize;
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 

@@ -6,8 +6,8 @@ use clap::Subcommand;
 use client::Admin;
 
 use super::show::Lease;
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::{self, Connect};
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 
@@ -46,7 +46,7 @@ struct AcquireArgs {
     #[arg(long, value_name = "NAME", default_value = "cli")]
     holder: String,
     /// Time until the lease expires, unless renewed
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = session::duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = options::duration)]
     ttl: Duration,
 }
 

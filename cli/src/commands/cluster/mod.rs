@@ -6,8 +6,7 @@ use clap::Subcommand;
 
 use crate::failure::Failure;
 use crate::up::control::{self, Action};
-use crate::up::status_file;
-use crate::{output, session};
+use crate::{output, session, status_file};
 
 mod balance;
 mod change;

@@ -6,8 +6,8 @@ use clap::ValueEnum;
 use client::admin::ConfigProblem;
 use serde::Serialize;
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::{session, user_file};
 

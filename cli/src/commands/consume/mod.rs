@@ -11,8 +11,8 @@ use client::{
 };
 use indicatif::ProgressBar;
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 

@@ -4,8 +4,8 @@ use client::Admin;
 use serde::Serialize;
 
 use super::lag_of;
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 

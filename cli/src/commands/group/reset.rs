@@ -6,9 +6,9 @@ use client::admin::{GroupReset, OffsetAt};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
-use crate::args::Connect;
 use crate::commands::consume::start::{self, Start};
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 

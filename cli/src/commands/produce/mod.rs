@@ -12,8 +12,8 @@ use wire::record::Codec;
 use world::tasks::spawn_local;
 
 use super::consume::{delimiter, start};
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
 use crate::session;
 

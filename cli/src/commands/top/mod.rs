@@ -13,20 +13,18 @@ use std::time::Duration;
 use client::{Admin, Error};
 use serde_json::json;
 
-use crate::args::Connect;
-use crate::facts::rows;
-use crate::facts::{self, Facts, standing};
+use crate::facts::{self, Facts, rows, standing};
 use crate::failure::Failure;
+use crate::options::{self, Connect};
 use crate::output::{self, Format, FormatParser};
 use crate::screen::Screen;
 use crate::session;
+use desk::{Desk, View};
+use keys::Keys;
 
 mod desk;
 mod keys;
 mod sheet;
-
-use desk::{Desk, View};
-use keys::Keys;
 
 /// How often keys are read and the screen is drawn.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
@@ -54,7 +52,7 @@ pub(crate) struct TopArgs {
     #[arg(long)]
     once: bool,
     /// Refresh interval
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = session::duration)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = options::duration)]
     every: Duration,
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]

@@ -7,9 +7,9 @@ use client::{Isolation, TopicPartition};
 
 use super::checked;
 use super::internal::Confirmation;
-use crate::args::Connect;
 use crate::commands::consume::start;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::{output, session};
 
 /// Create topics.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use client::Admin;
 use serde::Serialize;
 
-use crate::args::Connect;
 use crate::failure::Failure;
+use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use client::admin::{PerPartition, placement};
 use client::{Admin, TopicPartition};
 
-use crate::args::{Connect, Wait};
 use crate::commands::consume::start;
 use crate::failure::Failure;
+use crate::options::{Connect, Wait};
 use crate::{output, session};
 
 /// How often it is asked how far moves are.

@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use world::Disk;
 
-use super::settings::BROKERS;
 use crate::failure::Failure;
 
 /// The file's name.
-pub(super) const NAME: &str = "status.json";
+pub(crate) const NAME: &str = "status.json";
+/// The directory that holds the data of all brokers except the first.
+pub(crate) const BROKERS: &str = "brokers";
 /// Where data directories are, unless the command line says otherwise.
 const ALL: &str = ".klamm";
 
@@ -56,7 +57,7 @@ pub(crate) fn to_value(resource: &Resource) -> Value {
 }
 
 /// A resource from JSON, if it is one.
-pub(super) fn from_value(value: Value) -> Option<Resource> {
+pub(crate) fn from_value(value: Value) -> Option<Resource> {
     let kind = value.get("kind")?.as_str()?.to_owned();
     let kind = Kind::ALL.into_iter().find(|it| it.as_str() == kind)?;
     let resource = match kind {
@@ -69,7 +70,7 @@ pub(super) fn from_value(value: Value) -> Option<Resource> {
 
 impl StatusFile {
     /// The file's text.
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let stored = Stored {
             resources: self.resources.iter().map(to_value).collect(),
             deleted: self.deleted.iter().map(to_value).collect(),
