@@ -7,6 +7,7 @@ mod dependencies;
 mod handlers;
 mod layers;
 mod links;
+mod modules;
 mod rooms;
 mod words;
 
@@ -36,9 +37,10 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Breach>); 6] = [
+    let rules: [(&str, Vec<Breach>); 7] = [
         ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
+        ("modules", modules::check(&sources)),
         ("rooms", rooms::check(&sources)),
         ("handlers", handlers::check(&sources)),
         ("words", words::check(&sources)),
