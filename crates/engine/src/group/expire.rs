@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::offset_store::GroupOffsets;
 use super::offsets::CommittedOffset;
 use super::records::GroupRecord;
 use super::state::Group;
@@ -37,9 +38,15 @@ impl Tombstones {
 impl Group {
     /// Tombstones for what has outlived its retention. While members read, an offset lives on; a
     /// group without offsets and members goes too.
-    pub(super) fn expire(&self, now: Now, config: &GroupConfig, out: &mut Tombstones) {
+    pub(super) fn expire(
+        &self,
+        offsets: &GroupOffsets,
+        now: Now,
+        config: &GroupConfig,
+        out: &mut Tombstones,
+    ) {
         let mut all = true;
-        for (partition, offset) in &self.offsets {
+        for (partition, offset) in offsets {
             if self.is_expired(partition, offset, now, config) {
                 out.push(GroupRecord::offset_tombstone(&self.id, partition));
             } else {
@@ -94,10 +101,16 @@ impl Group {
     }
 
     /// Tombstones for the offsets of `topic`. There may be another one of its name by now, and commits to that.
-    pub(super) fn forget_topic(&self, topic: &Arc<str>, id: TopicId, out: &mut Tombstones) {
+    pub(super) fn forget_topic(
+        &self,
+        offsets: &GroupOffsets,
+        topic: &Arc<str>,
+        id: TopicId,
+        out: &mut Tombstones,
+    ) {
         let from = TopicPartition::new(Arc::clone(topic), i32::MIN);
         let to = TopicPartition::new(Arc::clone(topic), i32::MAX);
-        for (partition, offset) in self.offsets.range(from..=to) {
+        for (partition, offset) in offsets.range(from..=to) {
             if offset.topic_id.is_zero() || offset.topic_id == id {
                 out.push(GroupRecord::offset_tombstone(&self.id, partition));
             }
@@ -105,12 +118,12 @@ impl Group {
     }
 
     /// Tombstones for all of it.
-    pub(super) fn delete(&self) -> Result<Vec<GroupRecord>, GroupError> {
+    pub(super) fn delete(&self, offsets: &GroupOffsets) -> Result<Vec<GroupRecord>, GroupError> {
         if self.state != GroupState::Empty {
             return Err(GroupError::NonEmptyGroup);
         }
         let mut out = Tombstones { records: Vec::new(), room: usize::MAX, full: false };
-        for partition in self.offsets.keys() {
+        for partition in offsets.keys() {
             out.push(GroupRecord::offset_tombstone(&self.id, partition));
         }
         self.tombstones_of_group(&mut out);

@@ -6,57 +6,33 @@
 //!          └── committed: what readers are told
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::offsets::CommittedOffset;
-use super::records::GroupRecord;
+use super::offset_store::{GroupOffsets, Superseded};
 use super::state::Group;
 use super::{FetchedOffset, Groups, OffsetsWanted};
 use crate::{TopicId, TopicPartition};
-
-/// What records have changed that are not committed yet, as it was before: batch by batch, the oldest first. The log
-/// has as many such records.
-pub(super) type Uncommitted = VecDeque<Vec<Before>>;
-
-/// An offset before a record changed it; `None` if there was none.
-#[derive(Debug)]
-pub(super) struct Before {
-    group: Arc<str>,
-    partition: TopicPartition,
-    offset: Option<CommittedOffset>,
-}
-
-/// What is committed for those partitions of one group that have newer offsets on their way.
-type Behind<'a> = BTreeMap<&'a TopicPartition, Option<&'a CommittedOffset>>;
-
-fn behind<'a>(uncommitted: &'a Uncommitted, group: &str) -> Behind<'a> {
-    let mut behind = Behind::new();
-    for before in uncommitted.iter().flatten().filter(|before| *before.group == *group) {
-        // What the first of several has changed is what is committed.
-        behind.entry(&before.partition).or_insert(before.offset.as_ref());
-    }
-    behind
-}
 
 impl Groups {
     /// What a group has committed; one that does not exist has committed nothing.
     ///
     /// Changes nothing but the watch for a reset that is overwritten.
     pub fn fetch_offsets(&mut self, group: &str, wanted: &OffsetsWanted) -> Vec<FetchedOffset> {
-        let behind = behind(&self.uncommitted, group);
+        let superseded = self.offsets.superseded(group);
+        let offsets = self.offsets.of(group);
         let mut missing = Group::new(Arc::from(group));
         let group = self.groups.get_mut(group).unwrap_or(&mut missing);
-        group.fetch_offsets(wanted, &behind)
+        group.fetch_offsets(wanted, offsets, &superseded)
     }
 
     /// Whether these offsets stay as they are until somebody commits anew: none is on its way (KIP-447).
     pub fn is_stable(&self, group: &str, wanted: &OffsetsWanted) -> bool {
-        let behind = behind(&self.uncommitted, group);
+        let superseded = self.offsets.superseded(group);
         match wanted {
-            OffsetsWanted::All => behind.is_empty(),
+            OffsetsWanted::All => superseded.is_empty(),
             OffsetsWanted::These(these) => {
-                !these.iter().any(|(partition, _)| behind.contains_key(partition))
+                !these.iter().any(|(partition, _)| superseded.contains_key(partition))
             }
         }
     }
@@ -66,36 +42,29 @@ impl Groups {
     /// # Panics
     /// If there is none.
     pub fn committed(&mut self) {
-        let batch = self.uncommitted.pop_front();
-        assert!(batch.is_some(), "what is committed was written before");
-    }
-
-    /// These records are about to be one batch: keeps what they change.
-    pub(super) fn keep_before(&mut self, records: &[GroupRecord]) {
-        let changed = records.iter().filter_map(|record| {
-            let GroupRecord::Offset { group, partition, .. } = record else { return None };
-            let offset = self.groups.get(group).and_then(|group| group.offsets.get(partition));
-            let (group, partition) = (Arc::clone(group), partition.clone());
-            Some(Before { group, partition, offset: offset.cloned() })
-        });
-        let changed = changed.collect();
-        self.uncommitted.push_back(changed);
+        self.offsets.commit_batch();
     }
 }
 
 impl Group {
-    fn fetch_offsets(&mut self, wanted: &OffsetsWanted, behind: &Behind<'_>) -> Vec<FetchedOffset> {
+    fn fetch_offsets(
+        &mut self,
+        wanted: &OffsetsWanted,
+        offsets: &GroupOffsets,
+        superseded: &Superseded<'_>,
+    ) -> Vec<FetchedOffset> {
         match wanted {
             OffsetsWanted::All => {
-                let known = self.offsets.keys().chain(behind.keys().copied());
+                let known = offsets.keys().chain(superseded.keys().copied());
                 let known: BTreeSet<TopicPartition> = known.cloned().collect();
-                let each =
-                    known.iter().filter_map(|it| self.fetch_offset(it, TopicId::ZERO, behind));
+                let each = known
+                    .iter()
+                    .filter_map(|it| self.fetch_offset(it, TopicId::ZERO, offsets, superseded));
                 each.collect()
             }
             OffsetsWanted::These(these) => {
                 let each = these.iter().map(|(partition, topic_id)| {
-                    let found = self.fetch_offset(partition, *topic_id, behind);
+                    let found = self.fetch_offset(partition, *topic_id, offsets, superseded);
                     found.unwrap_or_else(|| FetchedOffset::none(partition.clone(), *topic_id))
                 });
                 each.collect()
@@ -108,13 +77,14 @@ impl Group {
         &mut self,
         partition: &TopicPartition,
         topic_id: TopicId,
-        behind: &Behind<'_>,
+        offsets: &GroupOffsets,
+        superseded: &Superseded<'_>,
     ) -> Option<FetchedOffset> {
-        let committed = match behind.get(partition) {
+        let committed = match superseded.get(partition) {
             Some(committed) => *committed,
             None => {
                 self.note_fetched(partition);
-                self.offsets.get(partition)
+                offsets.get(partition)
             }
         }?;
         let is_it = |id: TopicId| id == topic_id || id.is_zero() || topic_id.is_zero();

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use super::offset_store::GroupOffsets;
 use super::state::Group;
 use super::{GroupState, Groups};
 use crate::metadata::Image;
@@ -109,13 +110,13 @@ impl Progress {
 impl Groups {
     /// How far each group has come.
     pub fn progress(&self) -> Vec<Progress> {
-        self.groups.values().map(Group::progress).collect()
+        self.groups.values().map(|group| group.progress(self.offsets.of(&group.id))).collect()
     }
 }
 
 impl Group {
-    fn progress(&self) -> Progress {
-        let positions = self.offsets.iter().map(|(partition, committed)| Position {
+    fn progress(&self, offsets: &GroupOffsets) -> Progress {
+        let positions = offsets.iter().map(|(partition, committed)| Position {
             partition: partition.clone(),
             topic_id: committed.topic_id,
             offset: committed.offset,
@@ -124,7 +125,7 @@ impl Group {
             group: Arc::clone(&self.id),
             state: self.state,
             members: self.members.len(),
-            committed_at_ms: self.offsets.values().map(|it| it.committed_at_ms).max(),
+            committed_at_ms: offsets.values().map(|it| it.committed_at_ms).max(),
             positions: positions.filter(|position| position.offset >= 0).collect(),
         }
     }

@@ -28,6 +28,7 @@ mod fetch;
 mod join;
 mod lag;
 mod membership;
+mod offset_store;
 mod offsets;
 mod rebalance;
 mod records;
@@ -51,7 +52,7 @@ pub use request::{
 };
 
 use self::expire::Tombstones;
-use self::fetch::Uncommitted;
+use self::offset_store::OffsetStore;
 use self::records::{GroupRecord, GroupSnapshot};
 use self::state::{Group, Step};
 use crate::{Now, TopicId};
@@ -127,7 +128,7 @@ pub struct Groups {
     timers: BTreeSet<(Duration, Arc<str>)>,
     /// What members of all groups take in memory.
     member_bytes: usize,
-    uncommitted: Uncommitted,
+    offsets: OffsetStore,
 }
 
 impl Groups {
@@ -138,7 +139,7 @@ impl Groups {
             groups: BTreeMap::new(),
             timers: BTreeSet::new(),
             member_bytes: 0,
-            uncommitted: Uncommitted::new(),
+            offsets: OffsetStore::default(),
         }
     }
 
@@ -184,7 +185,7 @@ impl Groups {
             }
             Request::DeleteGroup(id) => {
                 let (done, gathered) = self.existing(&id, now, |group, step| {
-                    step.records = group.delete()?;
+                    step.records = group.delete(step.offsets.of(&id))?;
                     Ok(())
                 });
                 (Some(Reply::DeleteGroup(done)), gathered)
@@ -251,7 +252,7 @@ impl Groups {
             if out.full {
                 break;
             }
-            group.expire(now, &self.config, &mut out);
+            group.expire(self.offsets.of(&group.id), now, &self.config, &mut out);
         }
         (self.finish_tombstones(out.records), out.full)
     }
@@ -262,7 +263,7 @@ impl Groups {
         let mut out = Tombstones::new(&self.config);
         for group in self.groups.values() {
             for (topic, id) in topics {
-                group.forget_topic(topic, *id, &mut out);
+                group.forget_topic(self.offsets.of(&group.id), topic, *id, &mut out);
             }
         }
         (self.finish_tombstones(out.records), out.full)
@@ -426,7 +427,13 @@ fn to_member(error: GroupError) -> GroupError {
 /// How a group is reached, and what follows.
 impl Groups {
     fn new_step(&self, now: Now) -> Step<'_> {
-        Step { now, config: &self.config, records: Vec::new(), replies: Vec::new() }
+        Step {
+            now,
+            config: &self.config,
+            offsets: &self.offsets,
+            records: Vec::new(),
+            replies: Vec::new(),
+        }
     }
 
     fn group_mut(&mut self, id: &Arc<str>) -> &mut Group {
@@ -465,7 +472,13 @@ impl Groups {
         now: Now,
         act: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
     ) -> (T, Gathered) {
-        let mut step = Step { now, config: &self.config, records: Vec::new(), replies: Vec::new() };
+        let mut step = Step {
+            now,
+            config: &self.config,
+            offsets: &self.offsets,
+            records: Vec::new(),
+            replies: Vec::new(),
+        };
         let group = self.groups.get_mut(id).expect("the caller has looked it up");
         let (before, bytes_before) = (group.wake, group.member_bytes());
         let result = act(group, &mut step);
@@ -486,7 +499,7 @@ impl Groups {
     fn finish(&mut self, records: Vec<GroupRecord>, replies: Vec<(Token, Reply)>) -> Effects {
         let encoded = records.iter().map(GroupRecord::encode).collect();
         if !records.is_empty() {
-            self.keep_before(&records);
+            self.offsets.begin_batch(&records);
         }
         for record in records {
             self.write(record);
@@ -502,12 +515,12 @@ impl Groups {
     fn write(&mut self, record: GroupRecord) {
         match record {
             GroupRecord::Offset { group, partition, committed: Some(committed) } => {
-                self.group_mut(&group).offsets.insert(partition, committed);
+                // A group exists for as long as it has offsets.
+                self.group_mut(&group);
+                self.offsets.insert(group, partition, committed);
             }
             GroupRecord::Offset { group, partition, committed: None } => {
-                if let Some(group) = self.groups.get_mut(&group) {
-                    group.offsets.remove(&partition);
-                }
+                self.offsets.remove(&group, &partition);
             }
             GroupRecord::Group { group, value: Some(stored) } => {
                 if !self.groups.contains_key(&group) {
@@ -536,9 +549,8 @@ impl Groups {
         }
         self.member_bytes -= group.member_bytes();
         let mut rest = Group::new(Arc::clone(id));
-        rest.offsets = std::mem::take(&mut group.offsets);
         rest.resets = std::mem::take(&mut group.resets);
-        if rest.offsets.is_empty() && rest.resets.is_empty() {
+        if self.offsets.of(id).is_empty() && rest.resets.is_empty() {
             self.groups.remove(id);
         } else {
             *group = rest;

@@ -115,7 +115,7 @@ impl Group {
                 partitions.push((partition.clone(), Some(error)));
                 continue;
             }
-            if self.offsets.contains_key(partition) {
+            if step.offsets.of(&self.id).contains_key(partition) {
                 step.records.push(GroupRecord::offset_tombstone(&self.id, partition));
             }
             partitions.push((partition.clone(), None));

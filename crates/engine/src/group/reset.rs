@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::offset_store::GroupOffsets;
 use super::offsets::{self, CommittedOffset};
 use super::records::GroupRecord;
 use super::state::{Group, Step};
@@ -107,7 +108,7 @@ impl Group {
             token: Arc::clone(&request.token),
             generation: self.generation.checked_add(1).ok_or(GroupError::InvalidRequest)?,
             at_ms: step.now.wall_ms,
-            moves: self.moves(request),
+            moves: Self::moves(step.offsets.of(&self.id), request),
             overwritten: BTreeSet::new(),
             unsettled: request.targets.iter().map(|target| target.partition.clone()).collect(),
         };
@@ -120,9 +121,9 @@ impl Group {
         Ok(reset.reply(false))
     }
 
-    fn moves(&self, request: &ResetRequest) -> Vec<OffsetMove> {
+    fn moves(offsets: &GroupOffsets, request: &ResetRequest) -> Vec<OffsetMove> {
         let moved = request.targets.iter().map(|target| {
-            let before = self.offsets.get(&target.partition);
+            let before = offsets.get(&target.partition);
             OffsetMove {
                 partition: target.partition.clone(),
                 from: before.map_or(-1, |before| before.offset),

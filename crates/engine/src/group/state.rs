@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::offsets::CommittedOffset;
+use super::offset_store::OffsetStore;
 use super::records::{GroupRecord, GroupSnapshot, MemberSnapshot};
 use super::reset::Reset;
 use super::{
     Description, GroupConfig, GroupError, GroupState, JoinReply, JoinedMember, Listed,
     MemberDescription, Reply, Token,
 };
-use crate::{Now, TopicPartition};
+use crate::Now;
 
 /// What a member costs beside what it brings, or an id that was given out.
 pub(super) const MEMBER_BYTES: usize = 128;
@@ -25,6 +25,7 @@ pub(super) const MEMBER_BYTES: usize = 128;
 pub(super) struct Step<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,
+    pub(super) offsets: &'a OffsetStore,
     pub(super) records: Vec<GroupRecord>,
     pub(super) replies: Vec<(Token, Reply)>,
 }
@@ -147,7 +148,6 @@ pub(super) struct Group {
     pub(super) new_member_added: bool,
     /// What the members read; `None` if that cannot be known.
     pub(super) subscribed: Option<BTreeSet<Arc<str>>>,
-    pub(super) offsets: BTreeMap<TopicPartition, CommittedOffset>,
     /// Oldest first.
     pub(super) resets: Vec<Reset>,
     /// Not later than the earliest deadline of all in here.
@@ -181,7 +181,6 @@ impl Group {
             join_timer: None,
             new_member_added: false,
             subscribed: None,
-            offsets: BTreeMap::new(),
             resets: Vec::new(),
             wake: None,
             member_bytes: 0,
@@ -548,10 +547,9 @@ impl Group {
         }
     }
 
-    /// Becomes what was stored. Offsets and resets stay.
+    /// Becomes what was stored. Resets stay.
     pub(super) fn restore(&mut self, stored: GroupSnapshot) {
         let mut fresh = Self::new(Arc::clone(&self.id));
-        fresh.offsets = std::mem::take(&mut self.offsets);
         fresh.resets = std::mem::take(&mut self.resets);
         fresh.generation = stored.generation;
         fresh.is_restored = true;

@@ -1,0 +1,80 @@
+//! The offsets of all groups in one partition of `__consumer_offsets`, independent of any membership protocol.
+
+use super::offsets::CommittedOffset;
+use super::records::GroupRecord;
+use crate::TopicPartition;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// The latest offsets of one group, including those that are not replicated yet.
+pub(super) type GroupOffsets = BTreeMap<TopicPartition, CommittedOffset>;
+
+/// The last replicated offsets of a group's partitions that have newer writes in flight.
+pub(super) type Superseded<'a> = BTreeMap<&'a TopicPartition, Option<&'a CommittedOffset>>;
+
+/// An offset before a record changed it; `None` if there was none.
+#[derive(Debug)]
+struct Before {
+    group: Arc<str>,
+    partition: TopicPartition,
+    offset: Option<CommittedOffset>,
+}
+
+/// Offsets by group.
+#[derive(Debug, Default)]
+pub(super) struct OffsetStore {
+    /// Has no entry for a group without offsets.
+    groups: BTreeMap<Arc<str>, GroupOffsets>,
+    /// The values that each uncommitted batch replaced, oldest batch first.
+    uncommitted: VecDeque<Vec<Before>>,
+}
+
+impl OffsetStore {
+    pub(super) fn of(&self, group: &str) -> &GroupOffsets {
+        static EMPTY: GroupOffsets = GroupOffsets::new();
+        self.groups.get(group).unwrap_or(&EMPTY)
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        group: Arc<str>,
+        partition: TopicPartition,
+        offset: CommittedOffset,
+    ) {
+        self.groups.entry(group).or_default().insert(partition, offset);
+    }
+
+    pub(super) fn remove(&mut self, group: &str, partition: &TopicPartition) {
+        let Some(offsets) = self.groups.get_mut(group) else { return };
+        offsets.remove(partition);
+        if offsets.is_empty() {
+            self.groups.remove(group);
+        }
+    }
+
+    /// Saves the values that a batch will replace. Call it before applying the batch's records.
+    pub(super) fn begin_batch(&mut self, records: &[GroupRecord]) {
+        let changed = records.iter().filter_map(|record| {
+            let GroupRecord::Offset { group, partition, .. } = record else { return None };
+            let offset = self.of(group).get(partition).cloned();
+            Some(Before { group: Arc::clone(group), partition: partition.clone(), offset })
+        });
+        let changed = changed.collect();
+        self.uncommitted.push_back(changed);
+    }
+
+    /// Makes the oldest uncommitted batch visible to readers.
+    pub(super) fn commit_batch(&mut self) {
+        let batch = self.uncommitted.pop_front();
+        assert!(batch.is_some(), "what is committed was written before");
+    }
+
+    pub(super) fn superseded(&self, group: &str) -> Superseded<'_> {
+        let mut superseded = Superseded::new();
+        for before in self.uncommitted.iter().flatten().filter(|before| *before.group == *group) {
+            // The oldest write in flight replaced the replicated value.
+            superseded.entry(&before.partition).or_insert(before.offset.as_ref());
+        }
+        superseded
+    }
+}
