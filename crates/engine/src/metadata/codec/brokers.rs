@@ -1,0 +1,80 @@
+//! Encodes broker registrations.
+
+use config::Listener;
+
+use super::DecodeRecordError;
+use super::primitives::{Reader, Writer};
+use crate::metadata::features::SupportedFeature;
+use crate::metadata::image::Broker;
+
+impl Writer<'_> {
+    pub(super) fn broker(&mut self, broker: &Broker) {
+        self.i64(broker.epoch);
+        self.bytes(&broker.incarnation.0);
+        self.bytes(&broker.directory.0);
+        self.len(broker.listeners.len());
+        for listener in &broker.listeners {
+            self.text(&listener.name);
+            self.text(&listener.host);
+            self.bytes(&listener.port.to_be_bytes());
+        }
+        self.optional(broker.rack.as_deref());
+        self.bool(broker.fenced);
+        self.bool(broker.in_controlled_shutdown);
+        self.bool(broker.cordoned);
+        self.len(broker.features.len());
+        for SupportedFeature { name, min, max } in &broker.features {
+            self.text(name);
+            self.bytes(&min.to_be_bytes());
+            self.bytes(&max.to_be_bytes());
+        }
+        if broker.is_controller_only {
+            self.bool(true);
+        }
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn broker(&mut self, version: u8) -> Result<Broker, DecodeRecordError> {
+        let epoch = self.i64("epoch")?;
+        let incarnation = self.uuid("incarnation")?;
+        let directory = self.uuid("directory")?;
+        // Two empty texts and a port.
+        let listeners = self.len(10, "listeners")?;
+        let listeners = (0..listeners)
+            .map(|_| {
+                Ok(Listener {
+                    name: self.text("listener")?.to_string(),
+                    host: self.text("host")?.to_string(),
+                    port: self.array("port").map(u16::from_be_bytes)?,
+                })
+            })
+            .collect::<Result<_, _>>()?;
+        let rack = self.optional("rack")?;
+        Ok(Broker {
+            epoch,
+            incarnation,
+            directory,
+            listeners,
+            rack,
+            fenced: self.bool("fenced")?,
+            in_controlled_shutdown: self.bool("in controlled shutdown")?,
+            cordoned: self.bool("cordoned")?,
+            features: if version > 0 { self.features()? } else { Vec::new() },
+            is_controller_only: version > 1 && self.bool("is a controller only")?,
+        })
+    }
+
+    fn features(&mut self) -> Result<Vec<SupportedFeature>, DecodeRecordError> {
+        // An empty name and two levels.
+        let features = self.len(8, "features")?;
+        let features = (0..features).map(|_| {
+            Ok(SupportedFeature {
+                name: self.text("feature")?,
+                min: self.i16("least level")?,
+                max: self.i16("newest level")?,
+            })
+        });
+        features.collect()
+    }
+}

@@ -1,0 +1,42 @@
+//! Encodes the resource that a configuration override belongs to.
+
+use super::DecodeRecordError;
+use super::primitives::{Reader, Writer};
+use crate::metadata::record::Resource;
+
+const RESOURCE_TOPIC: u8 = 0;
+const RESOURCE_BROKER: u8 = 1;
+const RESOURCE_ALL_BROKERS: u8 = 2;
+const RESOURCE_GROUP: u8 = 3;
+
+impl Writer<'_> {
+    pub(super) fn resource(&mut self, resource: &Resource) {
+        match resource {
+            Resource::Topic(name) => {
+                self.u8(RESOURCE_TOPIC);
+                self.text(name);
+            }
+            Resource::Broker(id) => {
+                self.u8(RESOURCE_BROKER);
+                self.i32(id.0);
+            }
+            Resource::AllBrokers => self.u8(RESOURCE_ALL_BROKERS),
+            Resource::Group(id) => {
+                self.u8(RESOURCE_GROUP);
+                self.text(id);
+            }
+        }
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn resource(&mut self) -> Result<Resource, DecodeRecordError> {
+        match self.u8("resource")? {
+            RESOURCE_TOPIC => self.text("resource").map(Resource::Topic),
+            RESOURCE_BROKER => self.broker_id("resource").map(Resource::Broker),
+            RESOURCE_ALL_BROKERS => Ok(Resource::AllBrokers),
+            RESOURCE_GROUP => self.text("resource").map(Resource::Group),
+            _ => Err(DecodeRecordError::Invalid { field: "resource" }),
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The bytes of metadata records.
+//!
+//! ```text
+//! kind u8 │ version u8 │ fields, big-endian; texts and lists prefixed with their length as u32
+//! ```
+//!
+//! A field that a later version adds is read only from that version on. Lengths are checked against the
+//! bytes that are left before anything is allocated.
+
+mod brokers;
+mod configs;
+mod maintenance;
+mod partition;
+mod primitives;
+mod remote_storage;
+
+use self::primitives::{Reader, Writer};
+use super::record::Record;
+
+/// Why bytes are not a record.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeRecordError {
+    /// The bytes end inside a field.
+    #[error("the record is truncated in field {field}")]
+    Short {
+        /// The field.
+        field: &'static str,
+    },
+    /// Bytes are left over.
+    #[error("{0} unexpected bytes at the end of the record")]
+    Trailing(usize),
+    /// Written by a newer build.
+    #[error(
+        "unknown metadata record: kind {kind} version {version}; hint: it was written by a newer \
+         version of klamm; upgrade this node"
+    )]
+    Unknown {
+        /// The kind found.
+        kind: u8,
+        /// The version found.
+        version: u8,
+    },
+    /// A field holds what it cannot hold.
+    #[error("invalid value in field {field}")]
+    Invalid {
+        /// The field.
+        field: &'static str,
+    },
+}
+
+/// The version of every kind but one.
+const VERSION: u8 = 0;
+/// The newest of [`REGISTER_BROKER`]: from 1 on with features, from 2 on with what is there for the quorum alone.
+const REGISTER_BROKER_VERSION: u8 = 2;
+
+const CLUSTER: u8 = 1;
+const FEATURE: u8 = 2;
+const REGISTER_BROKER: u8 = 3;
+const CHANGE_BROKER: u8 = 4;
+const TOPIC: u8 = 5;
+const PARTITION: u8 = 6;
+const REMOVE_TOPIC: u8 = 7;
+const CLAIM_TOPIC: u8 = 8;
+const CONFIG: u8 = 9;
+const PRODUCER_IDS: u8 = 10;
+const UNREGISTER_BROKER: u8 = 11;
+const BROKER_EPOCHS: u8 = 12;
+const DRAIN: u8 = 13;
+const LEASE: u8 = 14;
+const BALANCE: u8 = 15;
+const TIER: u8 = 16;
+const REMNANT: u8 = 17;
+const LIFE: u8 = 18;
+
+impl Record {
+    /// Appends the record's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let mut w = Writer { out };
+        match self {
+            Self::Cluster { cluster_id } => {
+                w.head(CLUSTER);
+                w.text(cluster_id);
+            }
+            Self::Feature { name, level } => {
+                w.head(FEATURE);
+                w.text(name);
+                w.bytes(&level.to_be_bytes());
+            }
+            Self::RegisterBroker { id, broker } => {
+                // What older builds can express they can read.
+                let version = REGISTER_BROKER_VERSION - u8::from(!broker.is_controller_only);
+                w.bytes(&[REGISTER_BROKER, version]);
+                w.i32(id.0);
+                w.broker(broker);
+            }
+            Self::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned } => {
+                w.head(CHANGE_BROKER);
+                w.i32(id.0);
+                w.i64(*epoch);
+                w.bool(*fenced);
+                w.bool(*in_controlled_shutdown);
+                w.bool(*cordoned);
+            }
+            Self::UnregisterBroker { id, epoch } => {
+                w.head(UNREGISTER_BROKER);
+                w.i32(id.0);
+                w.i64(*epoch);
+            }
+            Self::Drain { id, drain } => {
+                w.head(DRAIN);
+                w.i32(id.0);
+                w.drain(*drain);
+            }
+            Self::Lease { lease } => {
+                w.head(LEASE);
+                w.lease(lease.as_ref());
+            }
+            Self::Balance { is_asked } => {
+                w.head(BALANCE);
+                w.bool(*is_asked);
+            }
+            Self::BrokerEpochs { last } => {
+                w.head(BROKER_EPOCHS);
+                w.i64(*last);
+            }
+            Self::Topic { id, name } => {
+                w.head(TOPIC);
+                w.bytes(&id.0);
+                w.text(name);
+            }
+            Self::Partition { topic_id, index, partition } => {
+                w.head(PARTITION);
+                w.bytes(&topic_id.0);
+                w.i32(*index);
+                w.partition(partition);
+            }
+            Self::RemoveTopic { id } => {
+                w.head(REMOVE_TOPIC);
+                w.bytes(&id.0);
+            }
+            Self::ClaimTopic { topic_id, owner } => {
+                w.head(CLAIM_TOPIC);
+                w.bytes(&topic_id.0);
+                w.optional(owner.as_deref());
+            }
+            Self::Config { resource, key, value } => {
+                w.head(CONFIG);
+                w.resource(resource);
+                w.text(key);
+                w.optional(value.as_deref());
+            }
+            Self::ProducerIds { next } => {
+                w.head(PRODUCER_IDS);
+                w.i64(*next);
+            }
+            Self::Tier { topic_id, index, tier } => {
+                w.head(TIER);
+                w.bytes(&topic_id.0);
+                w.i32(*index);
+                w.tier(tier);
+            }
+            Self::Remnant { topic_id, is_left } => {
+                w.head(REMNANT);
+                w.bytes(&topic_id.0);
+                w.bool(*is_left);
+            }
+            Self::Life { life } => {
+                w.head(LIFE);
+                w.life(*life);
+            }
+        }
+    }
+
+    /// Reads one record, which takes all of `bytes`.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRecordError> {
+        let mut r = Reader { left: bytes };
+        let kind = r.u8("kind")?;
+        let version = r.u8("version")?;
+        let newest = if kind == REGISTER_BROKER { REGISTER_BROKER_VERSION } else { VERSION };
+        if version > newest {
+            return Err(DecodeRecordError::Unknown { kind, version });
+        }
+        let record = match kind {
+            CLUSTER => Self::Cluster { cluster_id: r.text("cluster id")? },
+            FEATURE => Self::Feature { name: r.text("feature")?, level: r.i16("level")? },
+            REGISTER_BROKER => {
+                Self::RegisterBroker { id: r.broker_id("broker")?, broker: r.broker(version)? }
+            }
+            CHANGE_BROKER => Self::ChangeBroker {
+                id: r.broker_id("broker")?,
+                epoch: r.i64("epoch")?,
+                fenced: r.bool("fenced")?,
+                in_controlled_shutdown: r.bool("in controlled shutdown")?,
+                cordoned: r.bool("cordoned")?,
+            },
+            UNREGISTER_BROKER => {
+                Self::UnregisterBroker { id: r.broker_id("broker")?, epoch: r.i64("epoch")? }
+            }
+            DRAIN => Self::Drain { id: r.broker_id("broker")?, drain: r.drain()? },
+            LEASE => Self::Lease { lease: r.lease()? },
+            BALANCE => Self::Balance { is_asked: r.bool("balance")? },
+            BROKER_EPOCHS => Self::BrokerEpochs { last: r.i64("last")? },
+            TOPIC => Self::Topic { id: r.uuid("topic id")?, name: r.text("topic")? },
+            PARTITION => Self::Partition {
+                topic_id: r.uuid("topic id")?,
+                index: r.i32("index")?,
+                partition: r.partition()?,
+            },
+            REMOVE_TOPIC => Self::RemoveTopic { id: r.uuid("topic id")? },
+            CLAIM_TOPIC => {
+                Self::ClaimTopic { topic_id: r.uuid("topic id")?, owner: r.optional("owner")? }
+            }
+            CONFIG => Self::Config {
+                resource: r.resource()?,
+                key: r.text("key")?,
+                value: r.optional("value")?,
+            },
+            PRODUCER_IDS => Self::ProducerIds { next: r.i64("next")? },
+            TIER => Self::Tier {
+                topic_id: r.uuid("topic id")?,
+                index: r.i32("index")?,
+                tier: r.tier()?,
+            },
+            LIFE => Self::Life { life: r.life()? },
+            REMNANT => Self::Remnant { topic_id: r.uuid("topic id")?, is_left: r.bool("is left")? },
+            _ => return Err(DecodeRecordError::Unknown { kind, version }),
+        };
+        match r.left.len() {
+            0 => Ok(record),
+            left => Err(DecodeRecordError::Trailing(left)),
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "codec_test.rs"]
+mod tests;

@@ -1,0 +1,244 @@
+//! The cluster-wide state at one moment, immutable once shared.
+//!
+//! Every part sits behind its own `Arc`: a clone costs a few counters, and applying a record to a clone
+//! copies only the part that it changes. That is how one thread builds the next image while all others
+//! read the last one.
+
+mod brokers;
+mod configs;
+mod maintenance;
+mod partition;
+mod remote_storage;
+mod topics;
+
+pub use brokers::Broker;
+pub use maintenance::{Drain, Lease};
+pub use partition::Partition;
+pub use topics::{Topic, TopicChange};
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use config::Properties;
+
+use super::lives::Life;
+use super::record::{Record, Resource};
+use crate::ids::{BrokerId, TopicId};
+
+/// The state after some prefix of the metadata log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Image {
+    cluster_id: Option<Arc<str>>,
+    features: Arc<BTreeMap<Arc<str>, i16>>,
+    brokers: Arc<BTreeMap<BrokerId, Arc<Broker>>>,
+    drains: Arc<BTreeMap<BrokerId, Drain>>,
+    lease: Option<Arc<Lease>>,
+    is_balance_asked: bool,
+    topics: Arc<BTreeMap<Arc<str>, Arc<Topic>>>,
+    names: Arc<BTreeMap<TopicId, Arc<str>>>,
+    remnants: Arc<BTreeSet<TopicId>>,
+    configs: Arc<BTreeMap<Resource, Arc<Properties>>>,
+    partitions: usize,
+    next_producer_id: i64,
+    life: Option<Life>,
+    last_broker_epoch: i64,
+}
+
+impl Image {
+    /// Replays records from nothing.
+    pub fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
+        let mut image = Self::default();
+        for record in records {
+            image.apply(record);
+        }
+        image
+    }
+
+    /// Applies one record. Total: a record about something that does not exist, or that exists already,
+    /// changes nothing.
+    pub fn apply(&mut self, record: &Record) {
+        match record {
+            Record::Cluster { cluster_id } => self.cluster_id = Some(cluster_id.clone()),
+            Record::Feature { name, level: 0 } => {
+                Arc::make_mut(&mut self.features).remove(name);
+            }
+            Record::Feature { name, level } => {
+                Arc::make_mut(&mut self.features).insert(name.clone(), *level);
+            }
+            Record::RegisterBroker { id, broker } => {
+                self.last_broker_epoch = self.last_broker_epoch.max(broker.epoch);
+                Arc::make_mut(&mut self.brokers).insert(*id, Arc::new(broker.clone()));
+            }
+            Record::ChangeBroker { id, epoch, fenced, in_controlled_shutdown, cordoned } => {
+                if let Some(broker) = Arc::make_mut(&mut self.brokers).get_mut(id)
+                    && broker.epoch == *epoch
+                {
+                    let broker = Arc::make_mut(broker);
+                    broker.fenced = *fenced;
+                    broker.in_controlled_shutdown = *in_controlled_shutdown;
+                    broker.cordoned = *cordoned;
+                }
+            }
+            Record::UnregisterBroker { id, epoch } => {
+                if self.broker(*id).is_some_and(|broker| broker.epoch == *epoch) {
+                    Arc::make_mut(&mut self.brokers).remove(id);
+                    self.set_drain(*id, None);
+                }
+            }
+            Record::Drain { id, drain } => self.set_drain(*id, *drain),
+            Record::Lease { lease } => self.lease = lease.clone().map(Arc::new),
+            Record::Balance { is_asked } => self.is_balance_asked = *is_asked,
+            Record::BrokerEpochs { last } => {
+                self.last_broker_epoch = self.last_broker_epoch.max(*last);
+            }
+            Record::Topic { id, name } => self.add_topic(*id, name),
+            Record::Partition { topic_id, index, partition } => {
+                self.set_partition(*topic_id, *index, partition);
+            }
+            Record::RemoveTopic { id } => self.remove_topic(*id),
+            Record::ClaimTopic { topic_id, owner } => {
+                if let Some(topic) = self.topic_mut(*topic_id) {
+                    topic.owner = owner.clone();
+                }
+            }
+            Record::Config { resource, key, value } => {
+                self.set_config(resource, key, value.as_deref());
+            }
+            Record::ProducerIds { next } => {
+                self.next_producer_id = self.next_producer_id.max(*next);
+            }
+            Record::Tier { topic_id, index, tier } => {
+                if let Some(topic) = self.topic_mut(*topic_id)
+                    && topic.partition(*index).is_some()
+                {
+                    topic.tiers.insert(*index, *tier);
+                }
+            }
+            Record::Life { life } => self.life = *life,
+            Record::Remnant { topic_id, is_left: true } => {
+                Arc::make_mut(&mut self.remnants).insert(*topic_id);
+            }
+            Record::Remnant { topic_id, is_left: false } => {
+                Arc::make_mut(&mut self.remnants).remove(topic_id);
+            }
+        }
+    }
+
+    /// The records that rebuild this image, in an order that [`Image::apply`] takes.
+    pub fn to_records(&self) -> Vec<Record> {
+        let mut records = Vec::with_capacity(self.partitions + 2 * self.topics.len() + 16);
+        let cluster_id = self.cluster_id.iter().cloned();
+        records.extend(cluster_id.map(|cluster_id| Record::Cluster { cluster_id }));
+        let features = self.features.iter();
+        records.extend(
+            features.map(|(name, level)| Record::Feature { name: name.clone(), level: *level }),
+        );
+        records.extend(
+            self.brokers()
+                .map(|(id, broker)| Record::RegisterBroker { id, broker: (**broker).clone() }),
+        );
+        let drains = self.drains.iter();
+        records.extend(drains.map(|(id, drain)| Record::Drain { id: *id, drain: Some(*drain) }));
+        let lease = self.lease.iter().map(|lease| Lease::clone(lease));
+        records.extend(lease.map(|lease| Record::Lease { lease: Some(lease) }));
+        if self.is_balance_asked {
+            records.push(Record::Balance { is_asked: true });
+        }
+        if self.last_broker_epoch > 0 {
+            records.push(Record::BrokerEpochs { last: self.last_broker_epoch });
+        }
+        if self.next_producer_id > 0 {
+            records.push(Record::ProducerIds { next: self.next_producer_id });
+        }
+        if self.life.is_some() {
+            records.push(Record::Life { life: self.life });
+        }
+        for topic in self.topics() {
+            records.push(Record::Topic { id: topic.id, name: topic.name.clone() });
+            records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
+                Record::Partition { topic_id: topic.id, index, partition: partition.clone() }
+            }));
+            if topic.owner.is_some() {
+                let owner = topic.owner.clone();
+                records.push(Record::ClaimTopic { topic_id: topic.id, owner });
+            }
+            let tiers = topic.tiers.iter();
+            records.extend(tiers.map(|(index, tier)| Record::Tier {
+                topic_id: topic.id,
+                index: *index,
+                tier: *tier,
+            }));
+        }
+        let remnants = self.remnants();
+        records.extend(remnants.map(|topic_id| Record::Remnant { topic_id, is_left: true }));
+        for (resource, overrides) in &*self.configs {
+            records.extend(overrides.iter().map(|(key, value)| Record::Config {
+                resource: resource.clone(),
+                key: key.as_str().into(),
+                value: Some(value.as_str().into()),
+            }));
+        }
+        records
+    }
+
+    /// The cluster's id, once it has one.
+    pub fn cluster_id(&self) -> Option<&Arc<str>> {
+        self.cluster_id.as_ref()
+    }
+
+    /// The finalized features and their levels.
+    pub fn features(&self) -> impl Iterator<Item = (&str, i16)> {
+        self.features.iter().map(|(name, level)| (&**name, *level))
+    }
+
+    /// The level at which a feature is finalized, if it is.
+    pub fn feature(&self, name: &str) -> Option<i16> {
+        self.features.get(name).copied()
+    }
+
+    /// The first producer id that was never given away.
+    pub fn next_producer_id(&self) -> i64 {
+        self.next_producer_id
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::LeaderEpoch;
+    use crate::metadata::invariants_test::Cluster;
+    use crate::tier::{ObjectId, Tier};
+
+    #[test]
+    fn a_change_concerns_no_partition_that_is_as_it_was() {
+        let mut cluster = Cluster::of(2);
+        cluster.create("t", 100, 2);
+        cluster.create("other", 3, 2);
+        let (before, image) = (cluster.image.clone(), &mut cluster.image);
+        let changed = |image: &Image, older: &Image| {
+            image.changed_partitions(image.topic("t").unwrap(), older).len()
+        };
+        assert_eq!((changed(image, &Image::default()), changed(image, &before)), (100, 0));
+        let topic = before.topic("t").unwrap();
+        let (topic_id, index) = (topic.id, 7);
+        let partition = Partition { partition_epoch: 9, ..topic.partitions[7].clone() };
+        image.apply(&Record::Partition { topic_id, index, partition });
+        let tier = Tier {
+            start: 0,
+            end: 1,
+            cleaned: 0,
+            generation: 1,
+            epoch: LeaderEpoch(0),
+            manifest: ObjectId(1),
+            crc: 0,
+        };
+        image.apply(&Record::Tier { topic_id, index: 42, tier });
+        let topic = image.topic("t").unwrap();
+        assert_eq!(image.changed_partitions(topic, &before), [7, 42]);
+        for (name, expected) in [("other", 2), ("t", 100)] {
+            let (resource, value) = (Resource::Topic(name.into()), Some("1".into()));
+            image.apply(&Record::Config { resource, key: "retention.ms".into(), value });
+            assert_eq!(changed(image, &before), expected, "settings of {name}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! A partition's replicas, leader and ISR.
+
+use crate::ids::{BrokerId, LeaderEpoch};
+
+/// A partition's place in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Partition {
+    /// Who leads; `None` while no eligible replica is live.
+    pub leader: Option<BrokerId>,
+    /// Counts leaders (KIP-101).
+    pub leader_epoch: LeaderEpoch,
+    /// Counts changes; compared and set by whoever changes the partition (KIP-497).
+    pub partition_epoch: i32,
+    /// Who holds it, preferred leader first.
+    pub replicas: Vec<BrokerId>,
+    /// Who has all committed records, and counts for the next. Without a leader the last of them stay
+    /// in here though they are fenced. Empty only if their disks were lost, or cannot be read.
+    pub isr: Vec<BrokerId>,
+    /// Who left the in-sync replicas when these became too few to commit anything: they have all
+    /// committed records as well, and may lead (KIP-966).
+    pub elr: Vec<BrokerId>,
+    /// Replicas that were none before the move under way.
+    pub adding: Vec<BrokerId>,
+    /// Replicas that are none after it. One that is in both comes no more: its move was cancelled.
+    pub removing: Vec<BrokerId>,
+}
+
+impl Partition {
+    /// Whether its replicas are being moved.
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding.is_empty() || !self.removing.is_empty()
+    }
+
+    /// Whether a broker is to hold it and has not caught up. Where nobody leads nobody counts, for nobody can catch up; nor
+    /// do replicas that are being moved: whoever has them now is still there.
+    pub fn is_behind(&self, id: BrokerId) -> bool {
+        let moves = self.adding.contains(&id) || self.removing.contains(&id);
+        let lacks = self.replicas.contains(&id) && !self.isr.contains(&id);
+        lacks && self.leader.is_some() && !moves
+    }
+
+    /// How many in-sync replicas may commit, where `min.insync.replicas` is `min`. No more can be in sync than there are;
+    /// those that are yet to come do not count, or a move would stop whoever writes until it has copied all.
+    pub fn enough(&self, min: usize) -> usize {
+        min.min(self.replicas.iter().filter(|id| !self.adding.contains(id)).count())
+    }
+
+    /// How many replicas it has at least: before the move under way, or after it.
+    pub fn fewest_replicas(&self) -> usize {
+        let without =
+            |some: &[BrokerId]| self.replicas.iter().filter(|id| !some.contains(id)).count();
+        without(&self.adding).min(without(&self.removing))
+    }
+
+    /// Whether replicas are being moved, and those that go may: all that come are in sync, and so many of those that
+    /// stay are in sync and `active` that they can commit; or nobody else has what is committed. Else a committed
+    /// record could be left on fewer disks than it was promised.
+    pub fn may_let_go(
+        &self,
+        min_insync_replicas: usize,
+        active: impl Fn(BrokerId) -> bool,
+    ) -> bool {
+        if !self.is_reassigning() {
+            return false;
+        }
+        let stays = |id: &&BrokerId| !self.removing.contains(id);
+        let all_came = self.adding.iter().filter(stays).all(|id| self.isr.contains(id));
+        let in_sync = || self.isr.iter().filter(stays);
+        let commit = in_sync().filter(|id| active(**id)).count();
+        let enough = min_insync_replicas.min(self.replicas.iter().filter(stays).count());
+        let holders_stay = self.isr.iter().chain(&self.elr).all(|id| stays(&id));
+        all_came && in_sync().next().is_some() && (holders_stay || commit >= enough)
+    }
+}

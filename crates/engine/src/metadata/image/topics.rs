@@ -1,0 +1,176 @@
+//! Topics, and how they differ between two images.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use config::{Durability, TopicConfig};
+
+use super::{Image, Partition};
+use crate::ids::TopicId;
+use crate::metadata::internal::is_internal;
+use crate::metadata::record::Resource;
+use crate::tier::Tier;
+
+/// A topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topic {
+    /// Its id; a topic that is deleted and created again has another one.
+    pub id: TopicId,
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its partitions, by index.
+    pub partitions: Vec<Partition>,
+    /// `namespace/name/uid` of the `Topic` resource that declares it.
+    pub owner: Option<Arc<str>>,
+    /// What is in the bucket, by partition; none where nothing ever was.
+    pub tiers: BTreeMap<i32, Tier>,
+}
+
+impl Topic {
+    /// A partition by index; `None` for indexes that do not exist, also negative ones.
+    pub fn partition(&self, index: i32) -> Option<&Partition> {
+        self.partitions.get(usize::try_from(index).ok()?)
+    }
+
+    /// How many replicas its partitions have once no more are moved: that of the first one.
+    pub fn replication_factor(&self) -> usize {
+        self.partitions.first().map_or(0, |Partition { replicas, removing, .. }| {
+            replicas.iter().filter(|id| !removing.contains(id)).count()
+        })
+    }
+
+    /// What acknowledgements of a partition's records wait for; `config` is what the topic obeys.
+    pub fn durability(&self, config: &TopicConfig, partition: &Partition) -> Durability {
+        match config.durability {
+            Some(durability) => durability,
+            // Kafka's own way to ask for the disk before the acknowledgement.
+            None if config.flush_messages == 1 || config.flush_ms == 0 => Durability::Fsync,
+            // Before a move, or after it: while it goes on, the others may have nothing yet, or no longer.
+            None if is_internal(&self.name) || partition.fewest_replicas() == 1 => {
+                Durability::Fsync
+            }
+            None => Durability::Replicated,
+        }
+    }
+}
+
+/// How one topic differs between two images.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicChange {
+    /// It is new, or something of it has changed; or its settings.
+    Set(Arc<Topic>),
+    /// It is gone.
+    Removed(Arc<Topic>),
+}
+
+impl Image {
+    pub(super) fn add_topic(&mut self, id: TopicId, name: &Arc<str>) {
+        if self.names.contains_key(&id) || self.topics.contains_key(name) {
+            return;
+        }
+        let (name, partitions, tiers) = (name.clone(), Vec::new(), BTreeMap::new());
+        let topic = Topic { id, name: name.clone(), partitions, owner: None, tiers };
+        Arc::make_mut(&mut self.names).insert(id, name.clone());
+        Arc::make_mut(&mut self.topics).insert(name, Arc::new(topic));
+    }
+
+    pub(super) fn topic_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
+        let name = self.names.get(&id)?;
+        Arc::make_mut(&mut self.topics).get_mut(name).map(Arc::make_mut)
+    }
+
+    pub(super) fn set_partition(&mut self, topic_id: TopicId, index: i32, partition: &Partition) {
+        let (Some(topic), Ok(index)) = (self.topic_mut(topic_id), usize::try_from(index)) else {
+            return;
+        };
+        if let Some(known) = topic.partitions.get_mut(index) {
+            *known = partition.clone();
+        } else if index == topic.partitions.len() {
+            topic.partitions.push(partition.clone());
+            self.partitions += 1;
+        }
+    }
+
+    pub(super) fn remove_topic(&mut self, id: TopicId) {
+        let Some(name) = Arc::make_mut(&mut self.names).remove(&id) else { return };
+        let removed = Arc::make_mut(&mut self.topics).remove(&name);
+        self.partitions -= removed.expect("every id's name is a topic").partitions.len();
+        let resource = Resource::Topic(name);
+        if self.configs.contains_key(&resource) {
+            Arc::make_mut(&mut self.configs).remove(&resource);
+        }
+    }
+
+    /// A topic by name.
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topics.get(name)
+    }
+
+    /// A topic by id.
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(self.names.get(&id)?)
+    }
+
+    /// All topics, by name.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.topics.values()
+    }
+
+    /// A partition by its topic's name.
+    pub fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
+        self.topic(topic)?.partition(index)
+    }
+
+    /// The partitions whose replicas are being moved, with their topics and indexes.
+    pub fn reassignments(&self) -> impl Iterator<Item = (&Arc<Topic>, i32, &Partition)> {
+        self.topics().flat_map(|topic| {
+            let indexed = (0..).zip(&topic.partitions);
+            let moving = indexed.filter(|(_, partition)| partition.is_reassigning());
+            moving.map(move |(index, partition)| (topic, index, partition))
+        })
+    }
+
+    /// How many topics there are.
+    pub fn topic_count(&self) -> usize {
+        self.topics.len()
+    }
+
+    /// How many partitions there are.
+    pub fn partition_count(&self) -> usize {
+        self.partitions
+    }
+
+    /// What is different from an `older` image, topic by topic: the work of a broker that follows. A
+    /// topic that was deleted and created again is removed first.
+    pub fn changed_topics(&self, older: &Self) -> Vec<TopicChange> {
+        let mut changes = Vec::new();
+        let same_configs = Arc::ptr_eq(&self.configs, &older.configs);
+        if same_configs && Arc::ptr_eq(&self.topics, &older.topics) {
+            return changes;
+        }
+        for old in older.topics() {
+            if self.topic(&old.name).is_none_or(|new| new.id != old.id) {
+                changes.push(TopicChange::Removed(old.clone()));
+            }
+        }
+        for new in self.topics() {
+            let old = older.topic(&new.name);
+            if old.is_none_or(|old| !Arc::ptr_eq(old, new) || !self.has_same_config(new, older)) {
+                changes.push(TopicChange::Set(new.clone()));
+            }
+        }
+        changes
+    }
+
+    /// The indexes of a topic's partitions that are not as an `older` image has them; of all, if its settings have changed.
+    /// A topic may have thousands, and most changes concern one.
+    pub fn changed_partitions(&self, topic: &Topic, older: &Self) -> Vec<i32> {
+        let old = older.topic_by_id(topic.id).filter(|_| self.has_same_config(topic, older));
+        let is_same = |old: &Topic, index: i32| {
+            let (place, tier) = (topic.partition(index), topic.tiers.get(&index));
+            old.partition(index) == place && old.tiers.get(&index) == tier
+        };
+        let indexes = (0..).zip(&topic.partitions).map(|(index, _)| index);
+        indexes.filter(|index| old.is_none_or(|old| !is_same(old, *index))).collect()
+    }
+}
