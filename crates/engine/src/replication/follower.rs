@@ -55,6 +55,37 @@ pub enum Step {
     BeginBehind,
 }
 
+impl Step {
+    /// Checks that the step removes records only for a reason, and reports the loss of committed ones.
+    fn assert_safe(&self, answer: &Answer, log: &LogState) {
+        match *self {
+            Self::Nothing | Self::BeginBehind => {}
+            Self::Append => {
+                assert!(answer.diverging.is_none(), "a diverged log is not appended to");
+            }
+            Self::Cut { to, is_committed } => {
+                assert!(
+                    answer.diverging.is_some_and(|(_, end)| to <= end),
+                    "a truncation removes all records past the divergence"
+                );
+                assert!((log.start()..log.end()).contains(&to), "a truncation shortens the log");
+                assert!(
+                    is_committed || to >= log.high_watermark(),
+                    "the loss of committed records is reported"
+                );
+            }
+            Self::StartAgain { at, is_committed } => {
+                assert!(at >= 0 && at == answer.log_start, "a log restarts at the leader's start");
+                let has_committed = log.high_watermark().min(log.end()) > log.start().max(at);
+                assert!(
+                    is_committed || !has_committed,
+                    "the loss of committed records is reported"
+                );
+            }
+        }
+    }
+}
+
 /// Follows one leader in one leader epoch.
 #[derive(Debug)]
 pub struct Follow {
@@ -108,6 +139,7 @@ impl Follow {
             (ErrorCode::OffsetMovedToTieredStorage, _) => Step::BeginBehind,
             _ => Step::Nothing,
         };
+        step.assert_safe(answer, log);
         if step == Step::Nothing {
             self.failed(now);
         }

@@ -148,6 +148,31 @@ impl Progress {
         }
         self.isr.clone_from(&place.isr);
         self.only_isr_may_lead = place.elr.is_empty();
+        self.assert_invariants();
+    }
+
+    /// Checks the invariants that hold after every transition, whatever followers and the controller send.
+    fn assert_invariants(&self) {
+        assert!(!self.followers.contains_key(&self.me), "the leader is not its own follower");
+        assert!(
+            self.proposed.is_empty() || self.is_asking || self.is_doubtful,
+            "replicas are proposed only while a proposal is unresolved"
+        );
+        for id in &self.proposed {
+            assert!(self.followers.contains_key(id), "a proposed replica is a follower");
+            assert!(!self.isr.contains(id), "a proposed replica is not in the ISR yet");
+        }
+        for (id, follower) in &self.followers {
+            assert_eq!(
+                follower.offset.is_some(),
+                follower.broker_epoch.is_some(),
+                "a follower's offset belongs to a broker epoch"
+            );
+            if follower.is_joining {
+                assert!(follower.offset.is_some(), "a joining follower has fetched");
+                assert!(!self.isr.contains(id), "a joining follower is not in the ISR yet");
+            }
+        }
     }
 
     /// A follower has fetched.
@@ -170,6 +195,7 @@ impl Progress {
         follower.offset = Some(offset.min(end));
         follower.start = start;
         follower.last = Some((now.tick, end));
+        self.assert_invariants();
     }
 
     /// The first offset that is not committed, where the leader itself vouches for all below `own`.
@@ -273,6 +299,11 @@ impl Progress {
         isr.retain(|id| self.followers.get_mut(id).is_none_or(|it| belongs(*id, it, true)));
         let others = self.followers.iter_mut().filter(|(id, _)| !before.contains(id));
         isr.extend(others.filter_map(|(id, it)| belongs(*id, it, false).then_some(*id)));
+        assert_eq!(
+            isr.contains(&self.me),
+            before.contains(&self.me),
+            "a proposal neither adds nor removes the leader"
+        );
         let with_epoch = |id: &BrokerId| match self.followers.get(id) {
             // One that has not fetched yet under this leader is not vouched for.
             Some(follower) => follower.broker_epoch.map(|epoch| (*id, epoch)),
@@ -283,6 +314,7 @@ impl Progress {
         self.proposed.extend(isr.into_iter().filter(|id| !self.isr.contains(id)));
         self.proposed.sort();
         self.proposed.dedup();
+        self.assert_invariants();
         let (leader_epoch, partition_epoch) = (self.leader_epoch, self.partition_epoch);
         Some(Proposal { leader_epoch, partition_epoch, isr: with_epochs })
     }
@@ -301,6 +333,7 @@ impl Progress {
         for follower in self.followers.values_mut() {
             follower.is_joining = false;
         }
+        self.assert_invariants();
     }
 
     /// Nobody knows whether the proposal was taken, or will be. Another is made until the partition epoch
@@ -311,6 +344,7 @@ impl Progress {
             self.is_doubtful = true;
             self.wants_pause = true;
         }
+        self.assert_invariants();
     }
 }
 
