@@ -5,7 +5,7 @@
 //! the steps out one by one, each safe to repeat; `status.rs` is pure and says what a person reads.
 //!
 //! ```text
-//! Platform::resources ─▶ reconcile.rs ─▶ cluster/ | topic/ | consumer_group/
+//! Platform::resources ─▶ reconcile/   ─▶ cluster/ | topic/ | consumer_group/
 //!                          observe ─▶ plan ─▶ apply ─▶ status ─▶ Platform::write_status
 //! ```
 //!

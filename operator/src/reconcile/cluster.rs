@@ -1,0 +1,55 @@
+//! Reconciles one Cluster: observe, plan, apply, and update its status.
+
+use crds::{Cluster, Kind, Resource};
+
+use super::kinds::ResourceState;
+use super::status::{emit_events, write_status};
+use super::{Next, Reconciled};
+use crate::cluster;
+use crate::now::Now;
+use crate::platform::{Platform, Running};
+
+pub(super) async fn reconcile(
+    platform: &dyn Platform,
+    cluster: &Cluster,
+    state: &mut ResourceState,
+    now: Now,
+) -> Reconciled {
+    let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+    let mut seen = cluster::observe(cluster, platform).await;
+    let plan = cluster::plan(cluster, &seen, now);
+    let outcome = cluster::apply(cluster, &plan, platform).await;
+    if outcome.done.contains(&cluster::Step::Release) {
+        return Reconciled {
+            next: Next::Settled,
+            steps: outcome.done.len(),
+            written: false,
+            is_idle: false,
+        };
+    }
+    if !outcome.done.is_empty() {
+        seen = cluster::observe(cluster, platform).await;
+    }
+    let status = cluster::status(cluster, &seen, &plan, &outcome, now);
+    let is_ready = |it: &Running| status.ready_replicas >= it.awaited() && it.count > 0;
+    let ready = seen.running.as_ref().is_some_and(is_ready);
+    let is_told = cluster.status.as_ref() == Some(&status);
+    // Pods may wait for a machine for days, and the platform tells when they have one.
+    let is_nobody_there = is_told && outcome.done.is_empty() && platform.admin(&key).is_err();
+    let next = if outcome.failure.is_some() || is_nobody_there {
+        Next::Retry
+    } else if (ready && plan.progress.is_none()) || cluster.spec.paused {
+        Next::Settled
+    } else {
+        Next::Soon
+    };
+    let mut written = false;
+    if !is_told {
+        let old = cluster.status.as_ref().map(|it| it.conditions.as_slice());
+        emit_events(platform, &key, old.unwrap_or_default(), &status.conditions);
+        let mut new = cluster.clone();
+        new.status = Some(status);
+        written = write_status(platform, Resource::Cluster(Box::new(new)), state, now).await;
+    }
+    Reconciled { next, steps: outcome.done.len(), written, is_idle: false }
+}

@@ -1,0 +1,88 @@
+//! Everything that the scheduler needs to know about resource kinds. A new kind is added here.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crds::{Key, Kind, Resource};
+
+use super::Reconciled;
+use crate::cluster::{self, ClusterSeen};
+use crate::consumer_group::Progress;
+use crate::kafka::Admin;
+use crate::now::Now;
+use crate::platform::{Platform, Resources};
+use crate::topic::News;
+
+/// A Cluster as its dependent resources see it, with a client if its brokers are reachable.
+pub(super) type ParentState = (ClusterSeen, Option<Rc<dyn Admin>>);
+
+/// What is remembered about a resource between reconciliations.
+#[derive(Default)]
+pub(super) struct ResourceState {
+    /// When its status was last written.
+    pub(super) written: Option<Duration>,
+    /// When a ConsumerGroup's offsets last advanced.
+    pub(super) progress: Option<Progress>,
+}
+
+/// The changes that a cluster's brokers last reported.
+#[derive(Default)]
+pub(super) struct Changes {
+    topics: News,
+}
+
+impl Changes {
+    pub(super) async fn refresh(&mut self, admin: Option<&dyn Admin>, now: Now) {
+        self.topics.hear(admin, now).await;
+    }
+
+    /// Whether the resource's counterpart on the brokers may have changed.
+    pub(super) fn may_affect(&self, resource: &Resource) -> bool {
+        match resource {
+            Resource::Topic(topic) => self.topics.is_about(topic),
+            Resource::Cluster(_) | Resource::ConsumerGroup(_) => true,
+        }
+    }
+}
+
+/// Whether other resources depend on this one, so that it is reconciled first.
+pub(super) fn is_parent(key: &Key) -> bool {
+    key.kind == Kind::Cluster
+}
+
+/// Observes a parent on behalf of its dependents.
+pub(super) async fn observe_parent(
+    key: &Key,
+    all: &Resources,
+    platform: &dyn Platform,
+) -> ParentState {
+    cluster::see(key, all, platform).await
+}
+
+/// Ensures the resource's finalizer, then runs the reconciler of its kind.
+pub(super) async fn reconcile(
+    platform: &dyn Platform,
+    resource: &Resource,
+    all: &Resources,
+    seen: Option<&ParentState>,
+    state: &mut ResourceState,
+    now: Now,
+) -> Reconciled {
+    if resource.meta().deletion_timestamp.is_none()
+        && let Err(error) = platform.hold(resource).await
+    {
+        tracing::warn!(resource = %resource.key(), %error, "cannot update the finalizer");
+        return Reconciled::RETRY;
+    }
+    let seen = || match cluster::not_allowed(resource, all) {
+        Some(why) => (ClusterSeen::NotAllowed(why), None),
+        None => seen.cloned().unwrap_or((ClusterSeen::NotFound, None)),
+    };
+    match resource {
+        Resource::Cluster(it) => super::cluster::reconcile(platform, it, state, now).await,
+        Resource::Topic(it) => super::topic::reconcile(platform, it, all, seen(), state, now).await,
+        Resource::ConsumerGroup(it) => {
+            super::consumer_group::reconcile(platform, it, seen(), state, now).await
+        }
+    }
+}

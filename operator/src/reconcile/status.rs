@@ -1,0 +1,53 @@
+//! Writes a resource's status and emits events for changed conditions.
+
+use crds::{Key, Resource};
+
+use super::kinds::ResourceState;
+use crate::now::Now;
+use crate::platform::{Event, Platform};
+
+pub(super) async fn write_status(
+    platform: &dyn Platform,
+    resource: Resource,
+    state: &mut ResourceState,
+    now: Now,
+) -> bool {
+    match platform.write_status(&resource).await {
+        Ok(()) => {
+            state.written = Some(now.tick);
+            true
+        }
+        Err(error) => {
+            // Nothing is lost: the next pass comes to the same status and writes it.
+            tracing::warn!(resource = %resource.key(), %error, "cannot update the status");
+            false
+        }
+    }
+}
+
+/// Emits an event when `Ready` changes its reason, and a warning when records were lost.
+pub(super) fn emit_events(
+    platform: &dyn Platform,
+    about: &Key,
+    old: &[crds::Condition],
+    new: &[crds::Condition],
+) {
+    use crds::conditions::{ConditionStatus, READY, STALLED, get};
+    use crds::topic::RECORDS_LOST;
+    if let Some(lost) = get(new, RECORDS_LOST)
+        && get(old, RECORDS_LOST) != Some(lost)
+    {
+        let (reason, message) = (lost.reason.clone(), lost.message.clone());
+        platform.emit(Event { about: about.clone(), is_warning: true, reason, message });
+    }
+    let Some(ready) = get(new, READY) else { return };
+    if get(old, READY).is_some_and(|it| it.reason == ready.reason) {
+        return;
+    }
+    platform.emit(Event {
+        about: about.clone(),
+        is_warning: get(new, STALLED).is_some_and(|it| it.status == ConditionStatus::True),
+        reason: ready.reason.clone(),
+        message: ready.message.clone(),
+    });
+}
