@@ -161,7 +161,7 @@ impl Node {
         node
     }
 
-    /// A process starts, has flushed what it found (`broker/src/shard/logs.rs`), and has registered.
+    /// A process starts, has flushed what it found (`broker/src/replica_manager/logs.rs`), and has registered.
     pub(crate) fn start(&mut self, epoch: i64) {
         self.disk.flush();
         self.disk.whole_under = epoch;

@@ -9,12 +9,12 @@
 //!
 //! | Action | stands for |
 //! | --- | --- |
-//! | `Produce` | `broker/src/shard/mod.rs` (`append`): leads, and enough are in sync |
+//! | `Produce` | `broker/src/replica_manager/mod.rs` (`append`): leads, and enough are in sync |
 //! | `Copy`, `Delay`, `Arrive`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/replica.rs` |
-//! | `Follow` | `broker/src/shard/follow.rs` (`follow`): the newest state, any time after it was made |
+//! | `Follow` | `broker/src/replica_manager/apply_metadata.rs`: the newest state, any time after it was made |
 //! | `Propose`, `Decide`, `GiveUp` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
-//! | `Start` | `broker/src/proof.rs`, `controller/membership.rs` (`join`), `engine/metadata/brokers.rs` |
-//! | `Beat`, `Fence`, `Stop` | `controller/membership.rs` (`stay`), `controller/sessions.rs`, `engine/metadata/heartbeat.rs` |
+//! | `Start` | `broker/src/previous_broker_epoch.rs`, `controller_client/broker_lifecycle.rs` (`join`), `engine/metadata/brokers.rs` |
+//! | `Beat`, `Fence`, `Stop` | `controller_client/broker_lifecycle.rs` (`stay`), `controller/sessions.rs`, `engine/metadata/heartbeat.rs` |
 //! | `Kill`, `LosePower`, `LoseDisk` | the three kinds of restart, `docs/internals/restarts.md` |
 //! | `Prefer` | `engine/metadata/partitions/elections.rs` |
 //! | `Pass` | time: whoever has not caught up since lags |

@@ -116,7 +116,7 @@ impl Metadata {
         reply
     }
 
-    /// Registers a process whose log is whole, or not (`broker/src/proof.rs`); its epoch.
+    /// Registers a process whose log is whole, or not (`broker/src/previous_broker_epoch.rs`); its epoch.
     pub(crate) fn register(
         &mut self,
         node: &Node,

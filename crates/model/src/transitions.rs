@@ -195,7 +195,7 @@ impl Replication {
         }
     }
 
-    /// `broker/src/controller/membership.rs` and `requests.rs`.
+    /// `broker/src/controller_client/broker_lifecycle.rs` and `requests.rs`.
     fn beat(&self, state: &mut State, at: usize) {
         let is_caught_up = state.is_caught_up(at);
         let node = &state.nodes[at];

@@ -4,7 +4,7 @@
 //! Whoever goes may have led a moment before, and tell its readers its own watermark until it hears that another leads. So
 //! it stays in sync, and the new watermark waits for it, until it has obeyed metadata in which another leads. It says how far
 //! it is in its heartbeats; who notes since which version a departure is due is the active controller
-//! (`broker/src/controller/departures.rs`).
+//! (`broker/src/controller/pending_isr_removals.rs`).
 //!
 //! ```text
 //! it leads ─ somebody else is given the leadership ─► it is in sync ─ its heartbeat: that was obeyed ─► it has left
