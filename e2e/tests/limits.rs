@@ -81,16 +81,17 @@ fn a_broker_with_128_mib_slows_clients_down_and_survives() -> Result<()> {
     cluster.does("topic create t -p 24 -c segment.bytes=33554432 -c retention.bytes=67108864")?;
     let (seconds, broker) =
         (std::env::var("KLAMM_E2E_SECONDS").unwrap_or_else(|_| "15".into()), cluster.bootstrap());
-    let kcat = format!("timeout --signal=KILL {seconds} kcat -b {broker} -t t");
+    // The consumers have a record to read from the start, and wait for metadata as long as a busy machine needs.
+    cache::run(Command::new("sh").args(["-c", &format!("echo first | kcat -P -b {broker} -t t")]))?;
+    let kcat = format!("timeout --signal=KILL {seconds} kcat -b {broker} -t t -m 60");
     let produce = format!(
         "yes {} | {kcat} -P -X acks=all -X queue.buffering.max.kbytes=32768",
         "x".repeat(10_000)
     );
-    let consume = format!("{kcat} -C -o beginning -X auto.offset.reset=earliest -f ''");
-    let scripts = [&produce; 32].into_iter().chain([&consume; 8]);
-    let clients = scripts.map(|it| {
-        Command::new("sh").args(["-c", it]).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
-    });
+    let consume = format!("{kcat} -C -q -o beginning -X auto.offset.reset=earliest -f ''");
+    let scripts = [&consume; 8].into_iter().chain([&produce; 32]);
+    let clients =
+        scripts.map(|it| Command::new("sh").args(["-c", it]).stdout(Stdio::null()).spawn());
     let (mut clients, mut peak) = (clients.collect::<Result<Vec<_>, _>>()?, 0);
     while !clients.is_empty() {
         clients.retain_mut(|client| matches!(client.try_wait(), Ok(None)));

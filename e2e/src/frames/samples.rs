@@ -31,6 +31,7 @@ pub fn all(id: Uuid) -> Result<Vec<Frame>> {
     topics(&mut frames)?;
     replicas(&mut frames)?;
     settings(&mut frames)?;
+    administration(&mut frames)?;
     Ok(frames)
 }
 
@@ -566,5 +567,51 @@ fn settings(frames: &mut Vec<Frame>) -> Result<()> {
             })
             .into(),
         ..Default::default()
+    })
+}
+
+fn administration(frames: &mut Vec<Frame>) -> Result<()> {
+    use alter_replica_log_dirs::request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+    use describe_topic_partitions::request::{Cursor, TopicRequest};
+
+    add(frames, |_| DescribeAclsRequest::default())?;
+    add(frames, |_| CreateAclsRequest {
+        creations: vec![Default::default()],
+        ..Default::default()
+    })?;
+    add(frames, |_| DeleteAclsRequest { filters: vec![Default::default()], ..Default::default() })?;
+    add(frames, |_| DescribeClientQuotasRequest {
+        components: vec![Default::default()],
+        ..Default::default()
+    })?;
+    add(frames, |_| DescribeUserScramCredentialsRequest {
+        users: Some(vec![Default::default()]),
+        ..Default::default()
+    })?;
+    add(frames, |v| ListConfigResourcesRequest {
+        resource_types: since(v >= 1, vec![2, 4]),
+        ..Default::default()
+    })?;
+    add(frames, |_| DescribeProducersRequest {
+        topics: vec![describe_producers::request::TopicRequest {
+            name: text(TOPIC),
+            partition_indexes: vec![0, 1],
+            ..Default::default()
+        }],
+        ..Default::default()
+    })?;
+    add(frames, |_| DescribeTopicPartitionsRequest {
+        topics: vec![TopicRequest { name: text(TOPIC), ..Default::default() }],
+        cursor: Some(Cursor { topic_name: text(TOPIC), partition_index: 1, ..Default::default() }),
+        ..Default::default()
+    })?;
+    add(frames, |_| {
+        let topics = vec![AlterReplicaLogDirTopic {
+            name: text(TOPIC),
+            partitions: vec![0],
+            ..Default::default()
+        }];
+        let dirs = vec![AlterReplicaLogDir { path: text("/data"), topics, ..Default::default() }];
+        AlterReplicaLogDirsRequest { dirs, ..Default::default() }
     })
 }

@@ -49,7 +49,7 @@ fn what_a_broker_asks_for_a_client_is_part_of_its_trace() -> Result<()> {
     }
 
     collector.kill()?;
-    until_logged(&cluster, "traces are dropped until the collector takes them")?;
+    until_logged(&cluster, "trace export failed")?;
     cluster.create_topic("orders", 1)?;
     cluster.produce("orders", "it serves as ever\n")
 }
