@@ -5,12 +5,12 @@ use std::fmt::Write;
 use crate::{Metric, PREFIX, Section};
 
 const HEAD: &str = "\
-<!-- Made from the programs' own tables. `KLAMM_UPDATE=1 cargo test -p klamm metrics` writes it anew. -->
+<!-- Generated. `KLAMM_UPDATE=1 cargo test -p klamm metrics` updates it. -->
 
 # Metrics
 
-In the text format of Prometheus, at `/metrics`. A metric that has nothing to tell is left out: a broker
-without a bucket has none of buckets.
+Metrics are served at `/metrics` in the Prometheus text format. A metric that does not apply is
+omitted: for example, a broker without a bucket has no bucket metrics.
 ";
 
 /// What a program tells of itself.
@@ -45,7 +45,7 @@ pub fn reference(programs: &[Program]) -> String {
         // Writing to a string cannot fail.
         let _ = write!(out, "\n## {name}\n\n{}\n", about.trim());
         for Chapter { title, metrics } in chapters {
-            let _ = write!(out, "\n### {title}\n\n| Metric | Kind | Labels | What it tells |\n");
+            let _ = write!(out, "\n### {title}\n\n| Metric | Kind | Labels | Description |\n");
             out.push_str("| --- | --- | --- | --- |\n");
             for metric in metrics {
                 let labels: Vec<_> = metric.labels.iter().map(|it| format!("`{it}`")).collect();

@@ -576,20 +576,35 @@ fn administration(frames: &mut Vec<Frame>) -> Result<()> {
 
     add(frames, |_| DescribeAclsRequest::default())?;
     add(frames, |_| CreateAclsRequest {
-        creations: vec![Default::default()],
+        creations: vec![create_acls::request::AclCreation {
+            resource_name: text(TOPIC),
+            principal: text("User:inventory-service"),
+            host: text("*"),
+            ..Default::default()
+        }],
         ..Default::default()
     })?;
     add(frames, |_| DeleteAclsRequest { filters: vec![Default::default()], ..Default::default() })?;
     add(frames, |_| DescribeClientQuotasRequest {
-        components: vec![Default::default()],
+        components: vec![describe_client_quotas::request::ComponentData {
+            entity_type: text("client-id"),
+            r#match: Some(text(GROUP)),
+            ..Default::default()
+        }],
         ..Default::default()
     })?;
     add(frames, |_| DescribeUserScramCredentialsRequest {
-        users: Some(vec![Default::default()]),
+        users: Some(vec![
+            describe_user_scram_credentials::request::UserName {
+                name: text(GROUP),
+                ..Default::default()
+            };
+            2
+        ]),
         ..Default::default()
     })?;
     add(frames, |v| ListConfigResourcesRequest {
-        resource_types: since(v >= 1, vec![2, 4]),
+        resource_types: since(v >= 1, vec![2, 4, 8, 16, 32]),
         ..Default::default()
     })?;
     add(frames, |_| DescribeProducersRequest {
