@@ -16,7 +16,7 @@ use super::{Body, dispatch, number};
 use crate::net::Reply;
 
 /// How long a request may look for a controller.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before it looks again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
     let shard = Rc::clone(call.shard());
     let clock = &shard.replicas.node.world.clock;
-    let deadline = clock.tick() + PATIENCE;
+    let deadline = clock.tick() + FORWARD_TIMEOUT;
     let host = match call.context.peer.ip() {
         std::net::IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
         std::net::IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
@@ -46,7 +46,8 @@ pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
                 answered => return answered,
             }
         } else {
-            match trace::within(call.trace, shard.channel.pass_on(&request, PATIENCE)).await {
+            match trace::within(call.trace, shard.channel.pass_on(&request, FORWARD_TIMEOUT)).await
+            {
                 Ok(EnvelopeResponse { error_code: 0, response_data: Some(data), .. }) => {
                     call.was_passed_on();
                     return framed(&data);

@@ -40,13 +40,13 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
     }
     let clock = &node.world.clock;
     // It may change meanwhile: who knows that the whole cluster ends has nobody wait any more.
-    let patience =
+    let wait_limit =
         || Duration::from_millis(node.state().settings.broker.stop_wait_ms.unsigned_abs());
     let began = clock.tick();
     let mut told = String::new();
     // Since when there is nobody to wait for, as far as is known: all others are told to stop too, or nobody answers.
     let mut in_vain = None;
-    while clock.tick() < began.saturating_add(patience()) {
+    while clock.tick() < began.saturating_add(wait_limit()) {
         // Where the controller is here, and its majority has stopped, nothing is decided any more.
         let asked = tokio::select! {
             biased;
@@ -55,7 +55,7 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
         };
         let why = match asked {
             Ok(answer) if answer.error_code == 0 => return,
-            // Somebody else has taken the lease for this very stop.
+            // Another holder acquired the lease for this shutdown.
             Ok(answer) if answer.broker_id == node.id.0 => return,
             Ok(answer) => {
                 in_vain = answer.everybody_stops.then(|| in_vain.unwrap_or_else(|| clock.tick()));
@@ -80,7 +80,7 @@ pub(crate) async fn wait_until_safe(node: &Node, channel: &ControllerChannel) {
         }
         clock.sleep(PAUSE).await;
     }
-    if patience().is_zero() {
+    if wait_limit().is_zero() {
         tracing::info!("stopping without waiting: klamm.stop.wait.ms is 0");
     } else {
         tracing::warn!(

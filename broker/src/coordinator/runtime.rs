@@ -140,7 +140,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(super) fn pause_timers(&self, now: Now) {
         if self.refused_since.get().is_none() {
             self.refused_since.set(Some(now.tick));
-            // Whoever lets time pass has to see when that ends.
+            // Wake the timer task so that it notices when this ends.
             self.wakeup.notify_one();
         }
     }

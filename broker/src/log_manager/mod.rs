@@ -80,7 +80,7 @@ impl LogManager {
             &*self.node.world.disk,
         ));
         let log_dir = self.log_dir.clone();
-        // A log that begins anew is not to begin where the one before it did: that may be above all that is in it.
+        // A recreated log must not inherit the old start offset, which may be above all of its records.
         let write = move || log_dir.write_checkpoints(&kept);
         let written = blocking(&*self.node.world.tasks, Pool::Flush, write).await;
         written.map_err(|source| OpenError::Io { path: self.log_dir.path().to_owned(), source })?;
@@ -112,11 +112,11 @@ impl LogManager {
         self.folders.lock().expect("no panic while it is held").remove(&self.folder_key(name));
     }
 
-    /// Waits up to `patience` for the directories of these topics to be deleted. A starting broker deletes none, so
+    /// Waits up to `wait_limit` for the directories of these topics to be deleted. A starting broker deletes none, so
     /// it does not wait.
-    pub(crate) async fn folders_released(&self, topics: &[TopicId], patience: Duration) {
+    pub(crate) async fn folders_released(&self, topics: &[TopicId], wait_limit: Duration) {
         const STEP: Duration = Duration::from_millis(1);
-        let deadline = self.node.world.clock.tick().saturating_add(patience);
+        let deadline = self.node.world.clock.tick().saturating_add(wait_limit);
         let held = || {
             let folders = self.folders.lock().expect("no panic while it is held");
             folders.values().any(|topic| topics.contains(topic))

@@ -14,7 +14,7 @@ use wire::{ErrorCode, OffsetCommitRequest, OffsetCommitResponse};
 
 use super::super::context::{RequestContext, topic_by};
 use super::super::number;
-use super::patience;
+use super::commit_timeout;
 use crate::coordinator::within;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
@@ -107,7 +107,7 @@ async fn commit(
         offsets,
     };
     let asked = ask(call.shard(), &request.group_id, Request::Commit(commit));
-    match within(&*call.node().world.clock, patience(call), asked).await {
+    match within(&*call.node().world.clock, commit_timeout(call), asked).await {
         Ok(Reply::Commit(CommitReply { partitions })) => {
             Ok(partitions.into_iter().map(|(_, error)| code(error, call.version)).collect())
         }

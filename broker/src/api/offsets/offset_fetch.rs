@@ -18,7 +18,7 @@ use wire::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse, Str, Uuid};
 
 use super::super::context::RequestContext;
 use super::super::number;
-use super::patience;
+use super::commit_timeout;
 use crate::coordinator::{Unavailable, within};
 use crate::errors::KafkaCode;
 use crate::metadata::State;
@@ -104,7 +104,7 @@ async fn fetch(
     let id: Arc<str> = Arc::from(group);
     if require_stable {
         let settled = settle(call.shard(), &id, &wanted);
-        within(&*call.node().world.clock, patience(call), settled).await.map_err(code)?;
+        within(&*call.node().world.clock, commit_timeout(call), settled).await.map_err(code)?;
     }
     let fetched = look(call.shard(), group, move |groups| groups.fetch_offsets(&id, &wanted)).await;
     let fetched = fetched.map_err(code)?;
