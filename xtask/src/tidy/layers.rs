@@ -14,13 +14,15 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("engine", &["wire", "config"]),
     ("storage", &["engine", "wire", "world", "config"]),
-    ("client", &["wire", "world"]),
+    ("auth", &["world"]),
+    ("client", &["auth", "wire", "world"]),
     ("bucket", &["config", "world"]),
-    ("broker", &["engine", "storage", "client", "wire", "config", "world", "exposition"]),
-    ("operator", &["crds", "client", "config", "world", "exposition"]),
+    ("broker", &["auth", "engine", "storage", "client", "wire", "config", "world", "exposition"]),
+    ("operator", &["auth", "crds", "client", "config", "world", "exposition"]),
     (
         "klamm",
         &[
+            "auth",
             "broker",
             "operator",
             "bucket",
@@ -37,7 +39,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("sim", &["broker", "client", "engine", "storage", "wire", "config", "world"]),
     ("model", &["engine", "config", "wire"]),
     ("wire-oracle", &["wire"]),
-    ("e2e", &["client", "crds", "wire", "world", "storage", "engine", "config"]),
+    ("e2e", &["auth", "client", "crds", "wire", "world", "storage", "engine", "config"]),
     ("bench", &["wire", "e2e"]),
     ("xtask", &["crds", "config", "wire"]),
 ];

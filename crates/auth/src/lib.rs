@@ -1,0 +1,1 @@
+//! TLS, certificates and SASL mechanisms, for brokers and clients.
