@@ -10,7 +10,7 @@ mod scrape;
 
 use std::sync::Arc;
 
-use exposition::{Chapter, Program};
+use collectors::{Chapter, Program};
 
 use crate::controller::ActiveController;
 use crate::log_manager::LogManager;

@@ -52,7 +52,7 @@ pub(crate) async fn tell(
     while let Some(asker) = askers.recv().await {
         let seen = Scrape::gather(&exporter).await;
         // Who asked may have left.
-        let _ = asker.send(exposition::page(SECTIONS, &seen));
+        let _ = asker.send(collectors::page(SECTIONS, &seen));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use exposition::{Histogram, Observed};
+use collectors::{Histogram, Observed};
 use wire::ApiKey;
 
 /// Counts what happens, since the start.

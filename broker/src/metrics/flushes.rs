@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use exposition::Histogram;
+use collectors::Histogram;
 
 /// Flushes that have ended, and those that run.
 #[derive(Default)]

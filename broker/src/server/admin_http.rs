@@ -39,7 +39,7 @@ pub(crate) async fn serve_fenced(listener: Box<dyn world::Listener>) {
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(move || async move { (StatusCode::SERVICE_UNAVAILABLE, fenced) }))
         .route("/startupz", get(|| async { "started\n" }))
-        .route("/metrics", get(|| async { ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], "") }));
+        .route("/metrics", get(|| async { ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], "") }));
     answer(listener, router).await;
 }
 
@@ -100,5 +100,5 @@ async fn scrape(ask: mpsc::Sender<oneshot::Sender<String>>) -> impl IntoResponse
     // If nobody makes pages any more, nobody answers either.
     let _ = ask.send(asker).await;
     let page = page.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
-    page.map(|page| ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], page))
+    page.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))
 }

@@ -8,7 +8,7 @@ use operator::platform::kubernetes;
 #[expect(clippy::disallowed_methods, reason = "the test writes a file of the repository")]
 fn the_reference_of_metrics_is_fresh() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
-    let made = exposition::reference(&[broker::metrics(), kubernetes::metrics()]);
+    let made = collectors::reference(&[broker::metrics(), kubernetes::metrics()]);
     if std::env::var_os("KLAMM_UPDATE").is_some() {
         std::fs::write(&path, &made).expect("docs can be written");
     }

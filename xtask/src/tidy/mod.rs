@@ -8,6 +8,7 @@ mod handlers;
 mod layers;
 mod links;
 mod modules;
+mod profiles;
 mod rooms;
 mod words;
 
@@ -37,7 +38,8 @@ struct Source {
 /// Runs all rules.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let sources = sources(root)?;
-    let rules: [(&str, Vec<Breach>); 7] = [
+    let rules: [(&str, Vec<Breach>); 8] = [
+        ("profiles", profiles::check(&sources)),
         ("links", links::check(root, &sources)),
         ("layers", layers::check(&sources)?),
         ("modules", modules::check(&sources)),

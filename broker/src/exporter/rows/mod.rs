@@ -1,10 +1,10 @@
 //! The table of metrics, by subject.
 
-/// Declares the rows of a subject (`exposition::rows`), which are read from a [`Scrape`].
+/// Declares the rows of a subject (`collectors::rows`), which are read from a [`Scrape`].
 macro_rules! metrics {
     ($($rows:tt)*) => {
-        pub(super) const ROWS: &[exposition::Row<crate::exporter::scrape::Scrape>] =
-            exposition::rows! { crate::exporter::scrape::Scrape; $($rows)* };
+        pub(super) const ROWS: &[collectors::Row<crate::exporter::scrape::Scrape>] =
+            collectors::rows! { crate::exporter::scrape::Scrape; $($rows)* };
     };
 }
 
@@ -17,7 +17,7 @@ mod requests;
 mod storage;
 mod topics;
 
-use exposition::Section;
+use collectors::Section;
 
 use super::scrape::Scrape;
 

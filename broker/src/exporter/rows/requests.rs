@@ -1,6 +1,6 @@
 //! What clients ask, and what it takes.
 
-use exposition::Observed;
+use collectors::Observed;
 use wire::ApiKey;
 
 use crate::api::{BETWEEN_BROKERS, SERVED};

@@ -80,7 +80,7 @@ pub(super) async fn serve(listener: TcpListener, window: Window) {
                 // Where nobody answers any more the question is dropped, and the wait is over.
                 let _ = questions.send(question).await;
                 let answer = answer.await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
-                answer.map(|page| ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], page))
+                answer.map(|page| ([(CONTENT_TYPE, collectors::CONTENT_TYPE)], page))
             }),
         );
     if let Err(error) = axum::serve(listener, router).await {

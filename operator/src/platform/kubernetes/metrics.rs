@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! looks, requests to brokers, forced deletes ─► Counts ────┐
-//! requests to the API server ─► Requests ──────────────────┼─► Seen ─► SECTIONS ─► exposition: the text, the reference
+//! requests to the API server ─► Requests ──────────────────┼─► Seen ─► SECTIONS ─► collectors: the text, the reference
 //! resources with their statuses, as the watches show them ─┘
 //! ```
 //!
@@ -14,10 +14,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use client::connection::Observer;
+use collectors::{Chapter, Histogram, Program, Section, rows};
 use crds::cluster::{RESTART_PENDING, ROLLOUT_BLOCKED, STORAGE_PENDING, TIERED_STORAGE_READY};
 use crds::conditions::{ConditionStatus, READY, RECONCILING, STALLED, get};
 use crds::{Condition, Key, Kind};
-use exposition::{Chapter, Histogram, Program, Section, rows};
 use world::Usage;
 use world::tasks::{Pool, blocking};
 
@@ -134,7 +134,7 @@ impl Sources {
             resources,
             usage,
         };
-        exposition::page(SECTIONS, &seen)
+        collectors::page(SECTIONS, &seen)
     }
 }
 

@@ -3,21 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Where the buckets end, in microseconds and as Prometheus writes it in seconds: from what a page cache takes to when a
-/// client gives up.
-const ENDS: &[(u64, &str)] = &[
-    (500, "0.0005"),
-    (1_000, "0.001"),
-    (2_500, "0.0025"),
-    (5_000, "0.005"),
-    (10_000, "0.01"),
-    (25_000, "0.025"),
-    (50_000, "0.05"),
-    (100_000, "0.1"),
-    (250_000, "0.25"),
-    (1_000_000, "1"),
-    (5_000_000, "5"),
-    (30_000_000, "30"),
+use prometheus::proto;
+
+/// Upper bounds of the buckets in microseconds, from a page cache write to a client's timeout.
+const ENDS: &[u64] = &[
+    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 5_000_000,
+    30_000_000,
 ];
 
 const BUCKETS: usize = ENDS.len() + 1;
@@ -33,7 +24,7 @@ impl Histogram {
     /// Something took so long.
     pub fn observe(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let bucket = ENDS.partition_point(|(end, _)| *end < micros);
+        let bucket = ENDS.partition_point(|end| *end < micros);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
@@ -68,18 +59,19 @@ impl Observed {
         self.buckets.iter().sum()
     }
 
-    /// How long they took together.
-    pub(crate) fn seconds(&self) -> f64 {
-        self.micros as f64 / 1e6
-    }
-
-    /// Where each bucket ends, and how many took at most that.
-    pub(crate) fn buckets(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let ends = ENDS.iter().map(|(_, end)| *end).chain(["+Inf"]);
-        let mut below = 0;
-        ends.zip(self.buckets).map(move |(end, count)| {
-            below += count;
-            (end, below)
-        })
+    pub(crate) fn to_proto(&self) -> proto::Histogram {
+        let mut total = 0;
+        let buckets = ENDS.iter().zip(self.buckets).map(|(&end, count)| {
+            total += count;
+            let mut bucket = proto::Bucket::default();
+            bucket.set_upper_bound(end as f64 / 1e6);
+            bucket.set_cumulative_count(total);
+            bucket
+        });
+        let mut histogram = proto::Histogram::default();
+        histogram.set_bucket(buckets.collect());
+        histogram.set_sample_count(self.count());
+        histogram.set_sample_sum(self.micros as f64 / 1e6);
+        histogram
     }
 }

@@ -1,13 +1,14 @@
-//! A program's metrics from one table. A row says what a metric is and how its value is read; the text that
-//! Prometheus reads ([`page`]) and the reference ([`reference()`]) are both made from the rows.
-//!
-//! What is absent: a registry. A program keeps plain counters, and a scrape reads them.
+//! Custom collectors for the `prometheus` crate. A [`Row`] describes a metric and reads its values from a snapshot, so
+//! instrumented code only updates plain counters. The same rows generate the [`reference()`].
 
 mod histogram;
 mod reference;
 mod samples;
 
-use std::fmt::{self, Write};
+use std::fmt;
+
+use prometheus::TextEncoder;
+use prometheus::proto::{MetricFamily, MetricType};
 
 pub use histogram::{Histogram, Observed};
 pub use reference::{Chapter, Program, reference};
@@ -69,6 +70,22 @@ pub struct Row<S> {
     pub read: fn(&S, &mut Samples<'_>),
 }
 
+impl<S> Row<S> {
+    /// Collects the metric from `snapshot`. Returns `None` if it has no series.
+    fn collect(&self, snapshot: &S) -> Option<MetricFamily> {
+        let mut family = MetricFamily::default();
+        family.set_name(format!("{PREFIX}{}", self.metric.name));
+        family.set_help(self.metric.help.to_owned());
+        family.set_field_type(match self.metric.kind {
+            Kind::Counter => MetricType::COUNTER,
+            Kind::Gauge => MetricType::GAUGE,
+            Kind::Histogram => MetricType::HISTOGRAM,
+        });
+        (self.read)(snapshot, &mut Samples::new(family.mut_metric(), &self.metric));
+        (!family.get_metric().is_empty()).then_some(family)
+    }
+}
+
 /// The metrics of one subject.
 pub struct Section<S: 'static> {
     /// The subject.
@@ -102,19 +119,14 @@ macro_rules! rows {
     };
 }
 
-/// What Prometheus reads: its text format, version 0.0.4.
-pub fn page<S: 'static>(sections: &[Section<S>], seen: &S) -> String {
+/// Collects and encodes all rows. Only one metric family is held in memory at a time.
+pub fn page<S: 'static>(sections: &[Section<S>], snapshot: &S) -> String {
     let mut text = String::new();
-    for row in sections.iter().flat_map(|section| section.rows) {
-        let before = text.len();
-        let Metric { name, kind, help, .. } = &row.metric;
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "# HELP {PREFIX}{name} {help}\n# TYPE {PREFIX}{name} {kind}");
-        let head = text.len();
-        (row.read)(seen, &mut Samples::new(&mut text, &row.metric));
-        if text.len() == head {
-            text.truncate(before);
-        }
+    let rows = sections.iter().flat_map(|section| section.rows);
+    for family in rows.filter_map(|row| row.collect(snapshot)) {
+        TextEncoder::new()
+            .encode_utf8(&[family], &mut text)
+            .expect("the family has a name and series");
     }
     text
 }
