@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use wire::{Request, frame};
 
 /// Asks at the newest version of that API.
@@ -29,12 +29,19 @@ pub fn ask<R: Request>(address: SocketAddr, request: &R, limit: Duration) -> Res
 /// # Errors
 /// When it is not served within `limit`.
 pub fn get(address: SocketAddr, path: &str, limit: Duration) -> Result<String> {
-    let mut connection = TcpStream::connect_timeout(&address, limit)?;
-    connection.set_read_timeout(Some(limit))?;
-    write!(connection, "GET {path} HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-    anyhow::ensure!(head.starts_with("HTTP/1.1 200"), "{path}: {head}");
-    Ok(body.to_owned())
+    let response = within(limit, async {
+        client::http::get(tokio::net::TcpStream::connect(address).await?, "broker", path).await
+    })?;
+    anyhow::ensure!(response.status() == 200, "{path}: {}", response.status());
+    Ok(response.into_body())
+}
+
+/// Blocks until `request` completes, for at most `limit`.
+pub(crate) fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = std::io::Result<T>>,
+) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let response = runtime.block_on(async { tokio::time::timeout(limit, request).await });
+    Ok(response.with_context(|| format!("no response within {limit:?}"))??)
 }

@@ -21,15 +21,11 @@ pub(crate) fn free_port() -> u16 {
 
 /// What `/metrics` says.
 pub(crate) async fn scrape(port: u16) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
-    let request = b"GET /metrics HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.expect("it is read");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("it is answered");
-    let (head, page) = answer.split_once("\r\n\r\n").expect("it has a head");
-    assert!(head.starts_with("HTTP/1.1 200"), "{head}");
-    assert!(head.to_lowercase().contains("content-type: text/plain; version=0.0.4"), "{head}");
-    page.to_owned()
+    let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
+    let response = client::http::get(stream, "broker", "/metrics").await.expect("it responds");
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["content-type"], "text/plain; version=0.0.4; charset=utf-8");
+    response.into_body()
 }
 
 /// The values by series, read as strictly as Prometheus does.

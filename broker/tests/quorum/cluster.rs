@@ -10,7 +10,6 @@ use std::time::Duration;
 use broker::{Broker, Running};
 use client::connection::Connection;
 use config::Settings;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 use tracing_subscriber::EnvFilter;
 use wire::create_topics::request::CreatableTopic;
@@ -331,12 +330,8 @@ impl Cluster {
     /// What a broker says at `/metrics`, if its `klamm.http.listener` is at port 9644.
     pub(crate) async fn metrics(&self, id: i32) -> String {
         let host = self.host(id).address().to_string();
-        let mut stream = self.client.net.connect(&host, 9644).await.expect("it listens");
-        let request = b"GET /metrics HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n";
-        stream.write_all(request).await.expect("it is read");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("it is answered");
-        answer
+        let stream = self.client.net.connect(&host, 9644).await.expect("it listens");
+        client::http::get(stream, &host, "/metrics").await.expect("it responds").into_body()
     }
 
     /// Asks whoever leads to create a topic, until somebody has.

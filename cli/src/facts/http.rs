@@ -5,16 +5,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use client::cluster::split_address;
+use client::http::Response;
 use futures_util::future::join_all;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use world::World;
 
 use super::{BrokerFacts, Facts};
 
 /// The setting that says where a broker serves it.
 pub(super) const LISTENER: &str = "klamm.http.listener";
-/// The longest page that is read; one of ten thousand partitions is far smaller.
-const PAGE_BYTES_MAX: u64 = 64 << 20;
 /// How long a page may take.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Answers tell the time in whole seconds: in the middle they are half a second late.
@@ -96,34 +94,23 @@ pub(crate) async fn metrics(world: &World, host: &str, port: u16) -> Result<Page
         }
     };
     let asked_ms = i64::midpoint(before_ms, world.clock.wall_ms());
-    read(&String::from_utf8_lossy(&answer), asked_ms)
+    read(answer, asked_ms)
 }
 
-async fn ask(world: &World, host: &str, port: u16) -> std::io::Result<Vec<u8>> {
-    let mut stream = world.net.connect(host, port).await?;
-    // Of version 1.0, so that the answer comes in one piece and ends with the connection.
-    let question = format!("GET /metrics HTTP/1.0\r\nHost: {host}:{port}\r\n\r\n");
-    stream.write_all(question.as_bytes()).await?;
-    stream.flush().await?;
-    let mut answer = Vec::new();
-    stream.take(PAGE_BYTES_MAX).read_to_end(&mut answer).await?;
-    Ok(answer)
+async fn ask(world: &World, host: &str, port: u16) -> std::io::Result<Response<String>> {
+    client::http::get(world.net.connect(host, port).await?, &format!("{host}:{port}"), "/metrics")
+        .await
 }
 
-fn read(answer: &str, asked_ms: i64) -> Result<Page, String> {
-    let (head, text) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
-    let (status, headers) = head.split_once("\r\n").unwrap_or((head, ""));
-    if status.split(' ').nth(1) != Some("200") {
-        return Err(format!("unexpected status {status:?}"));
+fn read(response: Response<String>, asked_ms: i64) -> Result<Page, String> {
+    if response.status() != 200 {
+        return Err(format!("unexpected status {}", response.status()));
     }
-    let date = headers.lines().find_map(|line| {
-        let (name, value) = line.split_once(':')?;
-        name.eq_ignore_ascii_case("date").then(|| value.trim())
-    });
+    let date = response.headers().get("date").and_then(|date| date.to_str().ok());
     let date = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
     let clock_ahead_ms =
         date.map(|date| date.timestamp().as_millisecond() + HALF_A_SECOND_MS - asked_ms);
-    Ok(Page { text: text.to_owned(), clock_ahead_ms })
+    Ok(Page { text: response.into_body(), clock_ahead_ms })
 }
 
 /// The pages of the brokers that serve them where this machine can ask, by broker. Notes what they tell.
@@ -169,17 +156,13 @@ mod tests {
 
     #[test]
     fn an_answer_is_a_page_and_a_time() {
-        let answer = "HTTP/1.0 200 OK\r\ncontent-type: text/plain\r\n\
-                      Date: Thu, 01 Jan 1970 00:01:40 GMT\r\n\r\nklamm_topics 1\n\r\n\r\n";
-        let page = read(answer, 90_000).unwrap();
-        assert_eq!(page.text, "klamm_topics 1\n\r\n\r\n");
+        let dated = Response::builder().header("Date", "Thu, 01 Jan 1970 00:01:40 GMT");
+        let page = read(dated.body("klamm_topics 1".into()).unwrap(), 90_000).unwrap();
+        assert_eq!(page.text, "klamm_topics 1");
         assert_eq!(page.clock_ahead_ms, Some(10_500));
-        assert_eq!(read("HTTP/1.1 200 OK\r\n\r\nx", 0).unwrap().clock_ahead_ms, None);
-        assert_eq!(
-            read("HTTP/1.1 404 No\r\n\r\n", 0),
-            Err("unexpected status \"HTTP/1.1 404 No\"".into())
-        );
-        assert!(read("SSH-2.0", 0).is_err());
+        assert_eq!(read(Response::default(), 0).unwrap().clock_ahead_ms, None);
+        let missing = Response::builder().status(404).body(String::new()).unwrap();
+        assert_eq!(read(missing, 0), Err("unexpected status 404 Not Found".into()));
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! `klamm broker`: what the machine is, as its settings say.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::process::{Ports, klamm, write};
@@ -42,13 +40,11 @@ fn a_broker_that_is_kept_stopped_leaves_its_disk_alone_until_its_file_says_other
         .args(["broker", "--config", "demo-1.properties"])
         .spawn()
         .expect("klamm starts");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
     let asked = |path: &str| {
-        let mut stream = TcpStream::connect(&address).ok()?;
-        let head = "Host: broker\r\nConnection: close";
-        write!(stream, "GET {path} HTTP/1.1\r\n{head}\r\n\r\n").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        answer.split(' ').nth(1).map(str::to_owned)
+        let stream = runtime.block_on(tokio::net::TcpStream::connect(&address)).ok()?;
+        let response = runtime.block_on(client::http::get(stream, "broker", path)).ok()?;
+        Some(response.status().as_str().to_owned())
     };
     for _ in 0..300 {
         if asked("/livez").is_some() {

@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod connection;
 pub mod consumer;
 pub mod error;
+pub mod http;
 pub mod membership;
 pub mod metadata;
 pub mod partitioner;

@@ -1,11 +1,11 @@
 //! The API server over a socket of this machine: for requests so many that a kubectl for each would be most of the load.
 
-use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use client::http::{self, Request};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -14,6 +14,9 @@ use crate::process::{Process, until};
 
 /// How long `kubectl proxy` may take to listen.
 const LISTENS: Duration = Duration::from_secs(20);
+
+/// Longer than the API server's own request timeout.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A way to the API server that lasts.
 pub struct Api {
@@ -62,20 +65,19 @@ impl Api {
         self.ask("DELETE", path, "").map(drop)
     }
 
-    /// One request on a connection of its own, by HTTP/1.0: the answer ends where the connection does.
+    /// Sends one request on a new connection.
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value> {
-        let mut stream = UnixStream::connect(&self.socket)?;
-        let length = body.len();
-        write!(
-            stream,
-            "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/yaml\r\n\
-             Content-Length: {length}\r\n\r\n{body}"
-        )?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let (head, body) = answer.split_once("\r\n\r\n").context("an answer has a head")?;
-        let is_done = head.split(' ').nth(1).is_some_and(|code| code.starts_with('2'));
-        ensure!(is_done, "{method} {path}: {answer}");
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", "localhost")
+            .header("content-type", "application/yaml")
+            .body(body.to_owned())?;
+        let response = crate::ask::within(REQUEST_TIMEOUT, async {
+            http::send(tokio::net::UnixStream::connect(&self.socket).await?, request).await
+        })?;
+        let (status, body) = (response.status(), response.body());
+        ensure!(status.is_success(), "{method} {path}: {status}: {body}");
         serde_json::from_str(body).with_context(|| format!("{method} {path}"))
     }
 }

@@ -1,0 +1,77 @@
+//! One HTTP request on a stream that the caller has opened, such as to a broker's metrics port.
+
+use std::io;
+use std::pin::pin;
+
+use http_body_util::{BodyExt, Limited};
+use hyper::client::conn::http1;
+use hyper::header::HOST;
+pub use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The largest response body that is read.
+const BODY_BYTES_MAX: usize = 64 << 20;
+
+/// Sends a GET request for `path`.
+///
+/// # Errors
+/// As [`send`].
+pub async fn get(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    host: &str,
+    path: &str,
+) -> io::Result<Response<String>> {
+    let request = Request::get(path).header(HOST, host).body(String::new());
+    send(stream, request.map_err(io::Error::other)?).await
+}
+
+/// Sends `request` and reads the response as text, whatever its status. The caller sets the timeout.
+///
+/// # Errors
+/// When the response is not HTTP, is cut off, or has a body of more than 64 MiB.
+pub async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<String>,
+) -> io::Result<Response<String>> {
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    let mut exchange = pin!(async {
+        let (head, body) =
+            sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+        Ok(Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
+    });
+    tokio::select! {
+        biased;
+        response = &mut exchange => response,
+        // The exchange still yields the buffered response, or the connection's error.
+        _ = connection => exchange.await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    async fn answered_with(bytes: &str) -> io::Result<String> {
+        let (client, mut server) = tokio::io::duplex(1024);
+        let serve = async move {
+            server.read_u8().await.unwrap();
+            server.write_all(bytes.as_bytes()).await.unwrap();
+        };
+        tokio::join!(get(client, "broker", "/"), serve).0.map(Response::into_body)
+    }
+
+    #[tokio::test]
+    async fn only_complete_responses_are_returned() {
+        let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";
+        assert_eq!(answered_with(chunked).await.unwrap(), "ab");
+        assert_eq!(answered_with("HTTP/1.0 200 OK\r\n\r\na\r\n\r\n").await.unwrap(), "a\r\n\r\n");
+        for bad in ["", "SSH-2.0", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nab"] {
+            assert!(answered_with(bad).await.is_err(), "{bad}");
+        }
+    }
+}
