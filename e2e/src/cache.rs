@@ -94,7 +94,11 @@ pub fn run(command: &mut Command) -> Result<String> {
 pub fn missing<'a>(tools: &[&'a str]) -> Vec<&'a str> {
     let paths = std::env::var_os("PATH").unwrap_or_default();
     let folders: Vec<PathBuf> = std::env::split_paths(&paths).collect();
-    let is_missing = |tool: &&str| !folders.iter().any(|folder| folder.join(tool).is_file());
+    let is_missing = |tool: &&str| match *tool {
+        // Debian installs Python without support for virtual environments.
+        "python3" => run(Command::new(tool).args(["-c", "import ensurepip"])).is_err(),
+        _ => !folders.iter().any(|folder| folder.join(tool).is_file()),
+    };
     tools.iter().copied().filter(is_missing).collect()
 }
 
@@ -120,6 +124,11 @@ pub fn skip(suite: &str, reason: &str) -> Result<bool> {
     }
     println!("skipped: {suite}: {reason}");
     Ok(true)
+}
+
+/// Whether limits on elapsed time apply. They need an idle machine, so only benchmarks such as `cargo xtask timings` set this.
+pub fn checks_time_limits() -> bool {
+    std::env::var_os("CHECK_TIME_LIMITS").is_some()
 }
 
 #[cfg(test)]

@@ -242,7 +242,10 @@ fn listen<E: Send + 'static>(
 /// # Errors
 /// When there is none, or it is refused.
 pub fn signal_to(id: u32, signal: &str) -> Result<()> {
-    let sent = Command::new("kill").args(["-s", signal, &id.to_string()]).status()?;
+    let sent = Command::new("sh")
+        .args(["-c", r#"kill "$@""#, "sh"])
+        .args(["-s", signal, &id.to_string()])
+        .status()?;
     ensure!(sent.success(), "cannot signal {id}");
     Ok(())
 }

@@ -2,11 +2,13 @@
 //!
 //! Both keep their data when they are killed, and start again at the same address.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -107,13 +109,24 @@ pub fn free_port() -> Result<u16> {
 /// The first of `count` ports in a row that were free a moment ago. None of them is handed out by the system:
 /// a client's connection could take it as its own while a broker that was killed is away.
 fn free_ports(count: u16) -> Result<u16> {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     // Others look for ports at the same time.
     let moment = SystemTime::now().duration_since(UNIX_EPOCH)?.subsec_nanos();
     let skipped = usize::try_from((moment / 1000).wrapping_add(std::process::id() * 7919) % 9000)?;
     let all = (10_000..19_000).cycle().skip(skipped).take(9000);
-    let mut firsts = all.filter(|first: &u16| (*first..first + count).all(is_free));
+    let mut firsts = all.filter(|first: &u16| (*first..first + count).all(reserve));
     firsts.next().context("no ports are free")
+}
+
+/// Reserves a free TCP port against concurrent tests, also while its server is down, by holding the same UDP port.
+fn reserve(port: u16) -> bool {
+    /// Long runs release their oldest reservations.
+    const HELD_MAX: usize = 128;
+    static HELD: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+    let Ok(socket) = UdpSocket::bind(("127.0.0.1", port)) else { return false };
+    let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+    held.push_front(socket);
+    held.truncate(HELD_MAX);
+    TcpListener::bind(("127.0.0.1", port)).is_ok()
 }
 
 impl Server {

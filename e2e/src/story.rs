@@ -232,9 +232,11 @@ impl Story<'_> {
         let moved = until(what, session * 3, || Ok(adopted(&inventory, &orphans, killed)))?;
         // The last heartbeat was at most one interval before the kill; the session runs from there.
         let (first, last) = (moved.0 - killed, moved.1 - killed);
-        let verdict = if first + heartbeat + HEARTBEAT_LATE < session {
+        let is_timed = crate::cache::checks_time_limits();
+        let late = if is_timed { HEARTBEAT_LATE } else { session / 2 };
+        let verdict = if first + heartbeat + late < session {
             Err(format!("a partition moved after {first:.2?}, in a session of {session:?}"))
-        } else if last > session + heartbeat + Duration::from_secs(1) {
+        } else if is_timed && last > session + heartbeat + Duration::from_secs(1) {
             Err(format!("partitions moved after {last:.2?}, in a session of {session:?}"))
         } else {
             Ok(format!("{} partitions after {last:.2?}", orphans.len()))

@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use e2e::cache;
 use e2e::process::{Process, until};
 use e2e::server::{free_port, klamm_binary, without_our_settings};
 
@@ -343,9 +342,6 @@ impl Drop for SmallDisk {
 }
 
 fn privileged(command: &[&str], at: &Path) -> bool {
-    let is_root = cache::run(Command::new("id").arg("-u")).unwrap().trim() == "0";
-    let prefix: &[&str] = if is_root { &[] } else { &["sudo", "-n"] };
-    let words = [prefix, command].concat();
-    let done = Command::new(words[0]).args(&words[1..]).arg(at).output();
+    let done = Command::new(command[0]).args(&command[1..]).arg(at).output();
     done.is_ok_and(|done| done.status.success())
 }

@@ -38,11 +38,6 @@ impl Drop for Building {
     }
 }
 
-/// What every change is tried with.
-pub(crate) fn smoke(root: &Path) -> Result<()> {
-    run(root, Passed { arguments: vec!["--smoke".to_owned()] })
-}
-
 /// Tries what is promised on a real Kubernetes: the testbed of `e2e/kube`, or the one that kubectl reaches.
 pub(crate) fn run(root: &Path, mut passed: Passed) -> Result<()> {
     let given = |name: &str| {

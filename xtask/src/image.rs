@@ -44,12 +44,12 @@ const DEV: &str = "dev";
 impl Default for Args {
     fn default() -> Self {
         let arch = if std::env::consts::ARCH == "aarch64" { "arm64" } else { "amd64" };
-        let (arch, profile) = (arch.into(), "release".into());
+        let (arch, profile) = (arch.into(), "shipped".into());
         Self { name: None, example: false, output: None, arch, profile }
     }
 }
 
-/// Builds the image for this machine, quickly; gives its archive.
+/// Builds the image for this machine; gives its archive.
 pub(crate) fn build_default(root: &Path) -> Result<PathBuf> {
     built(root, &Args::default())
 }

@@ -86,6 +86,8 @@ enum Command {
     Simulate(Passed),
     /// Compare remote reads with local disk reads. Requires root and 20 GB of disk.
     Tiers(Passed),
+    /// Check the time limits that the test suite leaves out. Requires an idle machine.
+    Timings,
 }
 
 fn main() -> std::process::ExitCode {
@@ -102,6 +104,7 @@ fn run(command: Command) -> anyhow::Result<()> {
     let root = suite::root();
     match command {
         Command::Codegen(args) => codegen::run(&args),
+        Command::Timings => suite::timings(root),
         Command::Tidy => tidy::run(root),
         Command::Test(args) => suite::run(root, &args),
         Command::Bench(passed) => programs::measure(root, "compare", &passed),

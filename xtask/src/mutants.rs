@@ -384,6 +384,9 @@ mod tests {
 
     #[test]
     fn each_patch_applies() {
+        if !crate::suite::is_installed("git") {
+            return println!("skipped: git missing");
+        }
         let root = crate::suite::root();
         for Mutant { name, patch, .. } in find(root, &[]).expect("all can be read") {
             let patch = patch.to_str().expect("it is text");

@@ -61,9 +61,11 @@ pub(crate) fn harm(root: &Path, program: &str, passed: &Passed) -> Result<()> {
 /// Built like all that tests use: `cargo run -p e2e` would compile the dependencies with other features.
 pub(crate) fn harm_with(root: &Path, klamm: &Path, program: &str, passed: &Passed) -> Result<()> {
     crate::suite::build_binaries(root)?;
+    let is_smoke = passed.arguments.iter().any(|it| it == "--smoke");
     let status = Command::new(target(root).join("debug").join(program))
         .args(&passed.arguments)
         .env("KLAMM_BIN", klamm)
+        .envs((!is_smoke).then_some(("CHECK_TIME_LIMITS", "1")))
         .current_dir(root)
         .status()
         .with_context(|| format!("cannot run {program}"))?;

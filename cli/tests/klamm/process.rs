@@ -81,7 +81,10 @@ impl Ports {
 
 /// Sends a signal to a process.
 pub(crate) fn signal(child: &Child, name: &str) {
-    let told = Command::new("kill").args([&format!("-{name}"), &child.id().to_string()]).status();
+    let told = Command::new("sh")
+        .args(["-c", r#"kill "$@""#, "sh"])
+        .args([&format!("-{name}"), &child.id().to_string()])
+        .status();
     assert!(told.expect("there is a kill").success());
 }
 

@@ -7,18 +7,23 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The checked-out commit, with `-dirty` appended if tracked files have changed.
+/// The checked-out commit, with `-dirty` appended if tracked files have changed; `unknown` without git.
 ///
 /// # Errors
-/// When git fails.
+/// When git is installed but cannot be started.
 pub fn commit() -> Result<String> {
     let arguments = ["describe", "--always", "--dirty", "--exclude=*"];
-    let output = Command::new("git").args(arguments).output().context("cannot run git")?;
-    ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim());
+    let output = match Command::new("git").args(arguments).output() {
+        Ok(output) if output.status.success() => output,
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(error).context("cannot run git");
+        }
+        _ => return Ok("unknown".to_owned()),
+    };
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 

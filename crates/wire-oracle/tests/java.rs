@@ -30,7 +30,7 @@ fn java(scratch: &Path) -> Option<Java> {
         Err(why) => {
             let ci = std::env::var("CI").as_deref() == Ok("true");
             assert!(!ci, "the Java oracle cannot run: {why:#}");
-            println!("java: skipped, the oracle cannot run: {why:#}");
+            println!("skipped: the Java oracle cannot run: {why:#}");
             None
         }
     }

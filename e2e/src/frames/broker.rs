@@ -165,7 +165,10 @@ impl Broker {
     /// # Errors
     /// When it does not stop in time, or not cleanly.
     pub fn stop(mut self) -> Result<()> {
-        let sent = Command::new("kill").arg(self.child.id().to_string()).status()?;
+        let sent = Command::new("sh")
+            .args(["-c", r#"kill "$@""#, "sh"])
+            .arg(self.child.id().to_string())
+            .status()?;
         ensure!(sent.success(), "cannot signal the broker");
         let status = until("the broker stops", LIMIT, || Ok(self.child.try_wait()?))?;
         ensure!(status.success(), "the broker ended with {status}\n{}", self.log()?);

@@ -39,7 +39,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let specs = match jars::fetch() {
         Ok(jars) => spec::load(&jars, &root.join("crates/wire/specs"))?,
         Err(why) if args.check && std::env::var("CI").as_deref() != Ok("true") => {
-            println!("codegen: skipped, Kafka's jars cannot be had: {why:#}");
+            println!("skipped: cannot fetch Kafka's jars: {why:#}");
             return Ok(());
         }
         Err(why) => return Err(why),

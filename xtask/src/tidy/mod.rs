@@ -85,6 +85,9 @@ mod tests {
 
     #[test]
     fn the_house_is_tidy() {
+        if !crate::suite::is_installed("git") {
+            return println!("skipped: git missing");
+        }
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the root");
         super::run(root).expect("no breach");
     }

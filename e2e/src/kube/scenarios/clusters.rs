@@ -81,7 +81,10 @@ fn three(stage: &mut Stage<'_>) -> Result<()> {
     stage.apply(&(cluster("demo", 3) + &topic("orders", "partitions: 12, replicas: 3")))?;
     let took = stage.until_ready("cluster.klamm.io", "demo", "True", Duration::from_secs(60))?;
     stage.figure("ready_s", took.as_secs_f64());
-    ensure!(took <= Duration::from_secs(20), "it took {took:?}");
+    ensure!(
+        !crate::cache::checks_time_limits() || took <= Duration::from_secs(20),
+        "it took {took:?}"
+    );
     stage.until_ready("topic.klamm.io", "orders", "True", Duration::from_secs(10))?;
     let internal = stage.addresses("demo", INTERNAL_PORT)?;
     let shown = run(stage.klamm()?.args(["cluster", "brokers", "-b", &internal, "-o", "json"]))?;

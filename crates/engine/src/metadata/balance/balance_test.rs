@@ -322,6 +322,10 @@ fn ten_thousand_partitions_are_planned_in_milliseconds() {
     assert_eq!(moves, 10);
     let (moves, all) = took(&cluster, usize::MAX);
     assert!((6250..6400).contains(&moves), "{moves}");
+    // `cargo xtask timings` checks the rest, on an idle machine.
+    if std::env::var_os("CHECK_TIME_LIMITS").is_none() {
+        return;
+    }
     // Ten times as long as it takes on a slow machine.
     let said = format!("balanced {balanced:?}, a round {round:?}, all {all:?}");
     println!("{said}");

@@ -1,0 +1,195 @@
+//! The jobs of each stage, and how much of the machine each one needs.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::ROOT;
+use super::queue::{Job, Load};
+
+/// Prefixes of the `folder/target` names of test executables that never wait in real time.
+const BACKGROUND: &[&str] = &["broker/quorum", "engine/", "model/", "sim/", "wire/"];
+
+/// The executable whose tests are queued one by one, as the `clients` stage.
+const END_TO_END: &str = "e2e/processes";
+
+/// End-to-end tests by a part of their name, longest first. All others count as busy and are queued after these.
+const LOADS: &[(&str, Load)] = &[
+    ("while_brokers_are_killed", Load::Waiting),
+    ("with_its_records_in_a_bucket", Load::Waiting),
+    ("the_lag_in_time", Load::Waiting),
+    ("nemesis::", Load::Busy),
+    ("tells_the_story", Load::Waiting),
+    ("seeing::doctor::", Load::Waiting),
+    ("racks::", Load::Waiting),
+    ("bucket::", Load::Waiting),
+    ("bad_input::", Load::Waiting),
+    ("limits::a_broker_with_128_mib", Load::Exclusive),
+];
+
+pub(super) struct Jobs<'a> {
+    root: &'a Path,
+    /// Read before the build replaces the running program.
+    xtask: PathBuf,
+    binaries: PathBuf,
+}
+
+impl<'a> Jobs<'a> {
+    pub(super) fn new(root: &'a Path) -> Result<Self> {
+        Ok(Self {
+            root,
+            xtask: std::env::current_exe()?,
+            binaries: crate::programs::target(root).join("debug"),
+        })
+    }
+
+    fn job(
+        &self,
+        stage: &'static str,
+        name: &str,
+        load: Load,
+        program: impl AsRef<OsStr>,
+        arguments: &[&str],
+    ) -> Job {
+        let mut command = Command::new("nice");
+        command.args(["-n", if load == Load::Background { "19" } else { "0" }]);
+        command.arg(program).args(arguments).current_dir(self.root);
+        Job { stage, name: name.to_owned(), load, needs: &[], command }
+    }
+
+    /// The checks that need no build.
+    pub(super) fn source_checks(&self) -> Vec<Job> {
+        let linter = self.root.join("xtask/lint/run");
+        let lint = |language, needs| Job {
+            needs,
+            ..self.job("scripts", language, Load::Busy, &linter, &[language])
+        };
+        vec![
+            // Exclusive, because concurrent Maven downloads corrupt the local repository.
+            Job {
+                needs: &["jar", "mvn"],
+                ..self.job("codegen", "wire", Load::Exclusive, &self.xtask, &["codegen", "--check"])
+            },
+            self.job("format", "rustfmt", Load::Busy, "cargo", &["fmt", "--all", "--check"]),
+            Job {
+                needs: &["git"],
+                ..self.job("tidy", "conventions", Load::Busy, &self.xtask, &["tidy"])
+            },
+            lint("go", &["git", "go"]),
+            lint("java", &["git", "javac", "mvn"]),
+            lint("javascript", &["git", "node", "npm"]),
+            lint("python", &["git", "python3-venv"]),
+            lint("shell", &["git", "shellcheck"]),
+        ]
+    }
+
+    pub(super) fn clippy(&self) -> Job {
+        let arguments =
+            ["clippy", "--workspace", "--all-targets", "--keep-going", "--", "-D", "warnings"];
+        self.job("lint", "clippy", Load::Background, "cargo", &arguments)
+    }
+
+    pub(super) fn doc_tests(&self) -> Job {
+        self.job("unit", "doc tests", Load::Background, "cargo", &["test", "--workspace", "--doc"])
+    }
+
+    /// The seeds are fixed, so that a failure does not depend on the date.
+    pub(super) fn storm(&self, brokers: u8, seeds: u64) -> Job {
+        let arguments =
+            ["--jobs", "2", "--brokers", &brokers.to_string(), "--seeds", &format!("0..{seeds}")];
+        self.job(
+            "storm",
+            &arguments[2..].join(" "),
+            Load::Background,
+            self.binaries.join("storm"),
+            &arguments,
+        )
+    }
+
+    pub(super) fn kubernetes(&self) -> Job {
+        let needs = &[ROOT, "go", "containerd", "runc", "nft", "conntrack", "chrt", "strip"];
+        Job {
+            needs,
+            ..self.job("kubernetes", "smoke", Load::Exclusive, &self.xtask, &["e2e", "--smoke"])
+        }
+    }
+
+    /// Builds all programs and tests. Returns the jobs of the `clients` and `unit` stages.
+    pub(super) fn build(&self) -> Result<Vec<Job>> {
+        let messages = stdout(
+            Command::new("cargo")
+                .args(["build", "--workspace", "--bins", "--examples", "--tests"])
+                .arg("--message-format=json-render-diagnostics")
+                .current_dir(self.root),
+        )?;
+        let (mut clients, mut unit) = (Vec::new(), Vec::new());
+        for tests in messages.lines().filter_map(Executable::parse) {
+            if tests.name == END_TO_END {
+                clients = self.end_to_end(&tests)?;
+            } else {
+                let is_background = BACKGROUND.iter().any(|it| tests.name.starts_with(it));
+                let load = if is_background { Load::Background } else { Load::Busy };
+                unit.push(self.test("unit", &tests.name, load, &tests));
+            }
+        }
+        ensure!(!clients.is_empty() && !unit.is_empty(), "cargo reported no test executables");
+        unit.sort_by(|a, b| a.name.cmp(&b.name));
+        clients.extend(unit);
+        Ok(clients)
+    }
+
+    fn end_to_end(&self, tests: &Executable) -> Result<Vec<Job>> {
+        let listed = stdout(Command::new(&tests.path).arg("--list"))?;
+        let mut names: Vec<&str> =
+            listed.lines().filter_map(|it| it.strip_suffix(": test")).collect();
+        let rank = |name: &str| LOADS.iter().take_while(|(part, _)| !name.contains(part)).count();
+        names.sort_by_key(|name| rank(name));
+        let klamm = std::env::var_os("KLAMM_BIN").unwrap_or(self.binaries.join("klamm").into());
+        let jobs = names.into_iter().map(|name| {
+            let load = LOADS.get(rank(name)).map_or(Load::Busy, |(_, load)| *load);
+            let mut job = self.test("clients", name, load, tests);
+            job.command.args(["--exact", name]).env("KLAMM_BIN", &klamm);
+            job
+        });
+        Ok(jobs.collect())
+    }
+
+    fn test(&self, stage: &'static str, name: &str, load: Load, tests: &Executable) -> Job {
+        // The output of passing tests says which of them were skipped.
+        let mut job = self.job(stage, name, load, &tests.path, &["--quiet", "--show-output"]);
+        job.command.current_dir(&tests.package).env("CARGO_MANIFEST_DIR", &tests.package);
+        job
+    }
+}
+
+/// A test executable.
+struct Executable {
+    name: String,
+    path: PathBuf,
+    package: PathBuf,
+}
+
+impl Executable {
+    /// Reads one of cargo's JSON messages.
+    fn parse(line: &str) -> Option<Self> {
+        let message =
+            serde_json::from_str::<Value>(line).ok().filter(|it| it["profile"]["test"] == true)?;
+        let package = Path::new(message["manifest_path"].as_str()?).parent()?.to_owned();
+        let target = &message["target"];
+        let name = if target["kind"][0] == "test" { target["name"].as_str()? } else { "src" };
+        let name = format!("{}/{name}", package.file_name()?.display());
+        Some(Self { name, path: message["executable"].as_str()?.into(), package })
+    }
+}
+
+fn stdout(command: &mut Command) -> Result<String> {
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .with_context(|| format!("cannot run {command:?}"))?;
+    ensure!(output.status.success(), "{command:?}: {}", output.status);
+    Ok(String::from_utf8(output.stdout)?)
+}

@@ -1,0 +1,155 @@
+//! `cargo xtask test`: everything that a pull request must pass (ADR 0020).
+//!
+//! The workspace is built once. Each stage then contributes jobs to a queue, and all of them run even if some fail.
+//! A job whose tools are missing is skipped, which is a failure with `CI=true`.
+
+mod jobs;
+mod queue;
+mod report;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use jobs::Jobs;
+use queue::Job;
+use report::Report;
+
+const STAGES: [&str; 10] = [
+    "format",
+    "tidy",
+    "codegen",
+    "scripts",
+    "build",
+    "lint",
+    "unit",
+    "storm",
+    "clients",
+    "kubernetes",
+];
+
+/// In a list of required tools, stands for root privileges.
+const ROOT: &str = "root";
+
+/// What to run.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Run only these stages.
+    #[arg(value_parser = STAGES)]
+    stages: Vec<String>,
+    /// Number of simulator seeds to run.
+    #[arg(long, default_value_t = 60)]
+    seeds: u64,
+    /// Number of simulator seeds to run with three brokers.
+    #[arg(long, default_value_t = 60)]
+    cluster_seeds: u64,
+    /// How many waiting tests run at once; a busy test counts twice [default: twice the cores, plus one]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    slots: Option<u16>,
+}
+
+/// Runs the selected stages and reports all failures.
+pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
+    let wants = |stage: &str| args.stages.is_empty() || args.stages.iter().any(|it| it == stage);
+    let cores = std::thread::available_parallelism()?.get();
+    let slots = args.slots.map_or(2 * cores + 1, usize::from);
+    let mut report = Report::new(std::env::var("CI").is_ok_and(|ci| ci == "true"));
+    let run = |mut jobs: Vec<Job>, report: &mut Report| {
+        jobs.retain(|job| wants(job.stage));
+        queue::run(jobs, slots, cores, |outcome| report.add(&outcome));
+    };
+    let jobs = Jobs::new(root)?;
+    // The first build of the testbed is long, so it uses whatever CPU the earlier stages leave.
+    let has_testbed = wants("kubernetes") && jobs.kubernetes().missing().is_empty();
+    let _testbed = has_testbed.then(|| crate::e2e::build_testbed_beside(root)).transpose()?;
+    run(jobs.source_checks(), &mut report);
+    let mut queue = vec![jobs.clippy()];
+    if ["build", "unit", "storm", "clients", "kubernetes"].into_iter().any(wants) {
+        let started = Instant::now();
+        let built = jobs.build().map(|tests| {
+            queue.extend(tests);
+            queue.extend([jobs.storm(3, args.cluster_seeds), jobs.storm(1, args.seeds)]);
+            queue.extend([jobs.doc_tests(), jobs.kubernetes()]);
+            String::new()
+        });
+        report.add(&queue::Outcome::new("build", "workspace".into(), started, built));
+    }
+    run(queue, &mut report);
+    print!("{report}");
+    ensure!(report.has_passed(), "some checks failed; their output is above");
+    Ok(())
+}
+
+/// `cargo xtask timings`: runs the tests that have time limits one by one, and enforces the limits.
+pub(crate) fn timings(root: &Path) -> Result<()> {
+    let cargo = [
+        "CHECK_TIME_LIMITS=1",
+        "cargo",
+        "test",
+        "--workspace",
+        "--no-fail-fast",
+        "--lib",
+        "--test",
+        "processes",
+        "--",
+        "--test-threads=1",
+    ];
+    let tests = [
+        "speed_test::",
+        "ten_thousand_partitions_are_planned",
+        "tells_the_story",
+        "the_lag_in_time",
+        "a_store_in_trouble",
+    ];
+    command(root, "env", &[&cargo[..], &tests].concat())
+}
+
+pub(crate) fn is_installed(tool: &str) -> bool {
+    if tool == ROOT {
+        return std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
+    }
+    if tool == "python3-venv" {
+        let import = Command::new("python3").args(["-c", "import ensurepip"]).output();
+        return import.is_ok_and(|output| output.status.success());
+    }
+    let paths = std::env::var_os("PATH").unwrap_or_default();
+    // Where tools of the system are may be missing from the path of somebody who became root.
+    let mut folders = std::env::split_paths(&paths).chain(["/usr/sbin".into(), "/sbin".into()]);
+    folders.any(|folder| folder.join(tool).is_file())
+}
+
+/// Runs a command of the project in `root`, its output shown.
+pub(crate) fn command(root: &Path, program: &str, arguments: &[&str]) -> Result<()> {
+    let status = Command::new(program)
+        .args(arguments)
+        .current_dir(root)
+        .status()
+        .with_context(|| format!("cannot run {program}"))?;
+    if !status.success() {
+        bail!("{program} {}: {status}", arguments.join(" "));
+    }
+    Ok(())
+}
+
+/// Builds the binaries that tests use.
+///
+/// Cargo gives a package the features that all *chosen* packages ask for, so each other choice compiles the
+/// dependencies anew. Whatever builds for tests therefore chooses the whole workspace, and the examples, because
+/// with them the dependencies of tests count.
+pub(crate) fn build_binaries(root: &Path) -> Result<()> {
+    command(root, "cargo", &["build", "--workspace", "--bins", "--examples"])
+}
+
+/// The folder of the workspace from which cargo runs this, which need not be the clone where it was built.
+pub(crate) fn root() -> &'static Path {
+    static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+        let built = || env!("CARGO_MANIFEST_DIR").into();
+        let xtask = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(built, PathBuf::from);
+        xtask.parent().expect("xtask lies in the root").to_owned()
+    });
+    &ROOT
+}
