@@ -127,6 +127,7 @@ fn options(connect: &Connect) -> ClusterOptions {
         request_timeout: connect.timeout.unwrap_or(TIMEOUT),
         retry_for: connect.timeout.unwrap_or(TIMEOUT),
         only_bootstrap: false,
+        security: client::ClientSecurity::default(),
     }
 }
 

@@ -45,6 +45,8 @@ pub struct ClusterOptions {
     /// Whether every broker is reached at the first bootstrap address, whatever address it tells its
     /// clients: for a single broker that advertises a name which does not lead here.
     pub only_bootstrap: bool,
+    /// TLS and SASL.
+    pub security: auth::ClientSecurity,
 }
 
 impl Default for ClusterOptions {
@@ -55,6 +57,7 @@ impl Default for ClusterOptions {
             request_timeout: Duration::from_secs(30),
             retry_for: Duration::from_secs(30),
             only_bootstrap: false,
+            security: auth::ClientSecurity::default(),
         }
     }
 }
@@ -293,8 +296,9 @@ impl Cluster {
             return Ok(open);
         }
         let (host, port) = split_address(address)?;
-        let client_id = &self.inner.options.client_id;
-        let opened = Connection::open(&self.inner.world, host, port, client_id).await;
+        let ClusterOptions { client_id, security, .. } = &self.inner.options;
+        let opened =
+            Connection::open_with(&self.inner.world, host, port, client_id, security).await;
         let mut connections = self.inner.connections.borrow_mut();
         connections.retain(|_, connection| !connection.is_closed());
         let opened = opened?;

@@ -9,10 +9,13 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use auth::ClientSecurity;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, oneshot};
@@ -31,7 +34,7 @@ const READ_BYTES: usize = 16 << 10;
 /// Room that an answer gets because its length says so.
 const ROOM_BYTES_MAX: usize = 4 << 20;
 /// How long connecting and asking for versions may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// What the first request is asked at: every broker since 2.4 understands it, and older ones say so.
 const API_VERSIONS_VERSION: i16 = 3;
 
@@ -52,6 +55,8 @@ struct Inner {
     next_correlation: Cell<i32>,
     versions: RefCell<BTreeMap<i16, RangeInclusive<i16>>>,
     observer: OnceCell<Observer>,
+    /// When to replace the connection, because its SASL session is about to expire.
+    retire_at: Cell<Option<Duration>>,
     shared: Rc<Shared>,
 }
 
@@ -60,6 +65,8 @@ struct Inner {
 struct Shared {
     /// Why the connection is of no more use.
     failure: RefCell<Option<String>>,
+    /// Whether the failure was a TLS alert.
+    is_rejected: Cell<bool>,
 }
 
 struct Outgoing {
@@ -81,11 +88,45 @@ impl Connection {
         port: u16,
         client_id: &str,
     ) -> Result<Self, Error> {
+        Self::open_with(world, host, port, client_id, &ClientSecurity::default()).await
+    }
+
+    /// As [`Self::open`], with TLS and SASL.
+    pub fn open_with<'a>(
+        world: &'a World,
+        host: &'a str,
+        port: u16,
+        client_id: &'a str,
+        security: &'a ClientSecurity,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, Error>> + 'a>> {
+        // Boxed, because every request's future contains this one.
+        Box::pin(Self::establish(world, host, port, client_id, security))
+    }
+
+    async fn establish(
+        world: &World,
+        host: &str,
+        port: u16,
+        client_id: &str,
+        security: &ClientSecurity,
+    ) -> Result<Self, Error> {
         let address = format!("{host}:{port}");
         let unreachable = |reason: String| Error::Unreachable { address: address.clone(), reason };
+        let connect = async {
+            let stream = world
+                .net
+                .connect(host, port)
+                .await
+                .map_err(|error| unreachable(error.to_string()))?;
+            let Some(tls) = &security.tls else { return Ok(stream) };
+            tls.connect(stream, security.server_name.as_deref().unwrap_or(host)).await.map_err(|error| match error.kind() {
+ErrorKind::InvalidData => Error::Authentication { address: address.clone(), reason: error.to_string() },
+_ => unreachable(format!("the TLS handshake was interrupted, so the listener may not use TLS: {error}")),
+})
+        };
         let stream = tokio::select! {
             biased;
-            stream = world.net.connect(host, port) => stream.map_err(|e| unreachable(e.to_string()))?,
+            stream = connect => stream?,
             () = world.clock.sleep(CONNECT_TIMEOUT) => {
                 return Err(unreachable(format!("no response within {} s", CONNECT_TIMEOUT.as_secs())));
             }
@@ -95,7 +136,7 @@ impl Connection {
         let (read, write) = tokio::io::split(stream);
         let task_shared = Rc::clone(&shared);
         world::tasks::spawn_local(async move {
-            let reason = carry(read, write, queued).await;
+            let reason = carry(read, write, queued, &task_shared).await;
             *task_shared.failure.borrow_mut() = Some(reason);
         });
         let inner = Inner {
@@ -106,10 +147,21 @@ impl Connection {
             next_correlation: Cell::new(0),
             versions: RefCell::default(),
             observer: OnceCell::new(),
+            retire_at: Cell::new(None),
             shared,
         };
         let this = Self { inner: Rc::new(inner) };
-        this.ask_versions().await?;
+        this.ask_versions().await.map_err(|error| match error {
+            // In TLS 1.3, the server rejects a client certificate after the client's handshake has ended.
+            Error::Disconnected { address, reason, .. } if this.inner.shared.is_rejected.get() => {
+                Error::Authentication { address, reason }
+            }
+            error => error,
+        })?;
+        if let Some(login) = &security.login {
+            let lifetime = crate::login::log_in(&this, world, login).await?;
+            this.inner.retire_at.set(lifetime.map(|it| world.clock.tick() + it.mul_f64(0.8)));
+        }
         Ok(this)
     }
 
@@ -123,9 +175,11 @@ impl Connection {
         let _ = self.inner.observer.set(observer);
     }
 
-    /// Whether the connection ended.
+    /// Whether the connection ended, or must be replaced because its SASL session is about to expire.
     pub fn is_closed(&self) -> bool {
-        self.inner.shared.failure.borrow().is_some() || self.inner.queue.is_closed()
+        self.inner.shared.failure.borrow().is_some()
+            || self.inner.queue.is_closed()
+            || self.inner.retire_at.get().is_some_and(|at| self.inner.world.clock.tick() >= at)
     }
 
     /// The newest version of `R` that both sides speak, and that is at most `newest`.
@@ -302,6 +356,7 @@ async fn carry(
     read: impl AsyncRead + Unpin,
     write: impl AsyncWrite + Unpin,
     queued: mpsc::Receiver<Outgoing>,
+    shared: &Shared,
 ) -> String {
     let waiting = Waiting::default();
     let outcome = tokio::select! {
@@ -311,10 +366,11 @@ async fn carry(
     };
     match outcome {
         Ok(()) => "closed by the client".to_owned(),
-        Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-            "end of stream".to_owned()
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => "end of stream".to_owned(),
+        Err(error) => {
+            shared.is_rejected.set(error.kind() == ErrorKind::InvalidData);
+            error.to_string()
         }
-        Err(error) => error.to_string(),
     }
 }
 
@@ -357,7 +413,7 @@ async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::i
         let mut limited = (&mut read).take(length as u64);
         while answer.len() < length {
             if limited.read_buf(&mut answer).await? == 0 {
-                return Err(std::io::ErrorKind::UnexpectedEof.into());
+                return Err(ErrorKind::UnexpectedEof.into());
             }
         }
         let Some(asker) = waiting.borrow_mut().pop_front() else {

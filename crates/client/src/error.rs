@@ -19,6 +19,14 @@ pub enum Error {
         /// What the network says.
         reason: String,
     },
+    /// TLS or SASL rejected one of the two sides.
+    #[error("cannot authenticate with {address}: {reason}")]
+    Authentication {
+        /// `host:port`.
+        address: String,
+        /// The cause.
+        reason: String,
+    },
     /// The connection broke before the answer came.
     #[error("{address} closed the connection: {reason}")]
     Disconnected {
@@ -152,6 +160,7 @@ impl Error {
         match self {
             Self::Refused { code, .. } => Some(*code),
             Self::BadAddress(_)
+            | Self::Authentication { .. }
             | Self::Unreachable { .. }
             | Self::Disconnected { .. }
             | Self::TimedOut { .. }
@@ -169,6 +178,7 @@ impl Error {
             Self::Unreachable { .. } | Self::Disconnected { .. } | Self::TimedOut { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::BadAddress(_)
+            | Self::Authentication { .. }
             | Self::BadAnswer { .. }
             | Self::BadQuestion { .. }
             | Self::Unsupported { .. }
@@ -183,6 +193,9 @@ impl Error {
             Self::BadAddress(_) => {
                 Some("use an address such as 127.0.0.1:9092, and separate several with commas")
             }
+            Self::Authentication { .. } => Some(
+                "check the credentials, the CA certificate and the listener's security protocol",
+            ),
             Self::Unreachable { .. } => Some(
                 "check that a broker is running there; start one with `klamm up`, or set the \
                      address with -b",
@@ -191,9 +204,9 @@ impl Error {
                 "this request needs an internal listener of a Klamm broker; point -b at the \
                  inter.broker.listener.name listener, or use `kubectl klamm` on Kubernetes",
             ),
-            Self::Disconnected { .. } => {
-                Some("check that this is a plaintext Kafka listener, and see the server's log")
-            }
+            Self::Disconnected { .. } => Some(
+                "check that this is a Kafka listener and whether it needs TLS or SASL, and see the server's log",
+            ),
             Self::NotDelivered { last, .. } if last.contains("; hint: ") => None,
             Self::NotDelivered { .. } => Some("run `klamm doctor` to find the cause"),
             Self::TimedOut { .. } => {
@@ -243,6 +256,11 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::NotCoordinator => {
             Some("run `klamm doctor` to check for full disks and offline partitions")
+        }
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed => {
+            Some("the broker's audit log names the missing permission; see `klamm acl`")
         }
         ErrorCode::UnsupportedCompressionType => Some("choose another codec with -z"),
         _ => None,

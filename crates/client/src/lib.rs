@@ -10,7 +10,7 @@
 //! machine. Values are not `Send`: a client lives on the shard (or the current-thread runtime with a
 //! `LocalSet`) that made it, and so do the tasks that it starts there.
 //!
-//! What is absent: TLS and SASL, transactions, and the group protocol of KIP-848.
+//! What is absent: transactions and the group protocol of KIP-848.
 
 pub mod admin;
 pub mod assignor;
@@ -19,6 +19,7 @@ pub mod connection;
 pub mod consumer;
 pub mod error;
 pub mod http;
+mod login;
 pub mod membership;
 pub mod metadata;
 pub mod partitioner;
@@ -26,6 +27,7 @@ pub mod producer;
 pub mod trace;
 
 pub use admin::Admin;
+pub use auth::ClientSecurity;
 pub use cluster::{Cluster, ClusterOptions};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation};
 pub use error::Error;

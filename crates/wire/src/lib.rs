@@ -14,6 +14,7 @@
 //! | which APIs and versions there are | [`ApiKey`] |
 //! | error codes | [`ErrorCode`] |
 
+pub mod acl;
 pub mod api_key;
 pub mod codec;
 pub mod error_code;

@@ -7,25 +7,31 @@
 use crate::cluster::Cluster;
 use crate::error::Error;
 
+pub mod acls;
 pub mod brokers;
 pub mod configs;
+pub mod credentials;
 pub mod features;
 pub mod groups;
 pub mod offsets;
 pub mod placement;
 pub mod quorum;
+pub mod quotas;
 pub mod replicas;
 pub mod tiers;
 pub mod topics;
 pub mod upkeep;
 pub mod voters;
 
+pub use acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 pub use brokers::{BrokerFacts, ClusterFacts, LogDirFacts};
 pub use configs::{ConfigEntry, ConfigResource, ConfigSource};
+pub use credentials::{CredentialInfo, NewCredential};
 pub use features::{FeatureFacts, LevelChange};
 pub use groups::{GroupDescription, GroupListing, GroupReset, MemberDescription, ResetDone};
 pub use offsets::{Committed, FoundOffset, OffsetAt};
 pub use quorum::QuorumFacts;
+pub use quotas::QuotaEntity;
 pub use replicas::{PerPartition, ReplicaMove};
 pub use tiers::VerifiedSegment;
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};

@@ -389,6 +389,7 @@ impl Platform for Kubernetes {
             request_timeout: REQUEST_TIMEOUT,
             retry_for: RETRY_FOR,
             only_bootstrap: false,
+            security: client::ClientSecurity::default(),
         };
         let brokers = client::Cluster::new(self.world.clone(), options);
         let admin = admin::Admin::new(brokers.observed_by(self.counts.of_brokers()));
