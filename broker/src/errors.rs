@@ -6,7 +6,7 @@ use engine::log::{AdmitError, SequenceError};
 use engine::metadata::{
     AcquireLeaseError, AlterConfigsError, AlterPartitionError, CommitTierError,
     CreatePartitionsError, CreateTopicError, DeleteTopicError, DrainBrokerError, ElectLeaderError,
-    FeatureProblem, ForgetBrokerError, LevelTooLow, ReassignError, UnknownBroker,
+    FeatureProblem, ForgetBrokerError, LevelTooLow, ReassignError, SecurityError, UnknownBroker,
     UnregisterBrokerError, UpdateFeaturesError,
 };
 use storage::{AppendError, ReadError};
@@ -192,6 +192,7 @@ impl KafkaCode for UpdateFeaturesError {
             FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
             FeatureProblem::Unknown
             | FeatureProblem::Controller(_)
+            | FeatureProblem::Secured
             | FeatureProblem::Broker { .. }
             | FeatureProblem::Downgrade(_)
             | FeatureProblem::Upgrade(_)
@@ -237,6 +238,20 @@ impl KafkaCode for CommitTierError {
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::InvalidUpdateVersion { .. } => ErrorCode::InvalidUpdateVersion,
             Self::Request(_) => ErrorCode::InvalidRequest,
+        }
+    }
+}
+
+impl KafkaCode for SecurityError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::LevelTooLow(error) => error.code(),
+            Self::Invalid(_) => ErrorCode::InvalidRequest,
+            Self::Limit(..) => ErrorCode::PolicyViolation,
+            Self::Unacceptable(_) => ErrorCode::UnacceptableCredential,
+            Self::Mechanism => ErrorCode::UnsupportedSaslMechanism,
+            Self::Duplicate => ErrorCode::DuplicateResource,
+            Self::NotFound => ErrorCode::ResourceNotFound,
         }
     }
 }

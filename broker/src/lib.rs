@@ -28,6 +28,7 @@ mod readiness;
 mod replica_manager;
 mod replication;
 mod router;
+mod security;
 mod server;
 mod shard;
 mod tier;

@@ -9,6 +9,7 @@ use crate::lifecycle::Lifecycle;
 use crate::metadata::{AppliedMetadataOffset, Recent, State};
 use crate::peer::PeerConnector;
 use crate::quorum::Leadership;
+use crate::security::Security;
 
 /// The identity, environment and metadata view of this node.
 pub(crate) struct Node {
@@ -17,6 +18,7 @@ pub(crate) struct Node {
     pub(crate) cluster_id: Arc<str>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) peers: PeerConnector,
+    pub(crate) security: Arc<Security>,
     pub(crate) states: watch::Receiver<Arc<State>>,
     pub(crate) leaderships: watch::Receiver<Leadership>,
     pub(crate) applied: AppliedMetadataOffset,

@@ -1,10 +1,16 @@
 //! Opens every connection from this node to another node of the cluster.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use client::connection::Connection;
 use engine::BrokerId;
 use world::World;
+
+use crate::security::Security;
+
+const WARNING_INTERVAL_SECONDS: u64 = 30;
 
 /// What a connection is used for. Determines its client id.
 #[derive(Clone, Copy)]
@@ -22,11 +28,13 @@ pub(crate) enum Purpose {
 pub(crate) struct PeerConnector {
     world: World,
     node: BrokerId,
+    security: Arc<Security>,
+    warned_in: Arc<AtomicU64>,
 }
 
 impl PeerConnector {
-    pub(crate) fn new(world: World, node: BrokerId) -> Self {
-        Self { world, node }
+    pub(crate) fn new(world: World, node: BrokerId, security: Arc<Security>) -> Self {
+        Self { world, node, security, warned_in: Arc::default() }
     }
 
     pub(crate) async fn connect(
@@ -43,7 +51,17 @@ impl PeerConnector {
             Purpose::MetadataFetch => format!("klamm-observer-{node}"),
             Purpose::GroupLag => format!("broker-{node}-lag"),
         };
-        Connection::open(&self.world, host, port, &client_id).await
+        let result =
+            Connection::open_with(&self.world, host, port, &client_id, &self.security.for_peers())
+                .await;
+        if let Err(error @ client::Error::Authentication { .. }) = &result {
+            // Callers retry quietly, but this does not fix itself.
+            let period = self.world.clock.tick().as_secs() / WARNING_INTERVAL_SECONDS + 1;
+            if self.warned_in.swap(period, Ordering::Relaxed) != period {
+                tracing::warn!(%error, "cannot connect to a node of this cluster");
+            }
+        }
+        result
     }
 
     /// Whether the host refuses TCP connections to the port. Sends no data.
@@ -51,4 +69,13 @@ impl PeerConnector {
         let opened = self.world.net.connect(host, port).await;
         opened.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     }
+}
+
+/// Whether a client id has the form that [`PeerConnector::connect`] uses. It proves nothing by itself.
+pub(crate) fn is_peer_client_id(id: &str) -> bool {
+    let prefixes = ["broker-", "replica-", "klamm-quorum-", "klamm-observer-"];
+    prefixes
+        .iter()
+        .filter_map(|prefix| id.strip_prefix(prefix))
+        .any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }

@@ -22,6 +22,12 @@ impl RequestContext {
         Reply::Close(reason)
     }
 
+    /// As [`Self::answer`], with the throttle time set.
+    pub(super) fn respond<R: Response + Codes>(&self, mut response: R) -> Reply {
+        response.set_throttle_time(self.throttle_time_ms());
+        self.answer(&response, Duration::ZERO)
+    }
+
     /// The answer as the connection sends it. For so long its request `waited` for what is not there yet.
     pub(super) fn answer<R: Response + Codes>(&self, response: &R, waited: Duration) -> Reply {
         let is_not_it = |code: i16| code == number(ErrorCode::NotController);
@@ -98,6 +104,9 @@ fn failure(code: i16) -> Option<Failure> {
 pub(super) trait Codes {
     /// All of them, also those that say that there is none.
     fn codes(&self) -> impl Iterator<Item = i16>;
+
+    /// Sets the throttle time, if the response has the field.
+    fn set_throttle_time(&mut self, _ms: i32) {}
 }
 
 /// The codes at the end of a path of fields, each of which is a list.
@@ -108,13 +117,24 @@ macro_rules! along {
     };
 }
 
+macro_rules! throttle_time {
+    () => {
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    };
+    (no_throttle_time) => {};
+}
+
 /// Where each answer has its codes: `[]` is at the top.
 macro_rules! codes {
-    ($($response:ident { $([$($field:ident)*])+ })*) => {
+    ($($response:ident { $([$($field:ident)*])+ $($flag:ident)? })*) => {
         $(impl Codes for wire::$response {
             fn codes(&self) -> impl Iterator<Item = i16> {
                 empty()$(.chain(along!(self; $($field)*)))+
             }
+
+            throttle_time!($($flag)?);
         })*
     };
 }
@@ -123,10 +143,10 @@ codes! {
     ProduceResponse { [responses partition_responses] }
     FetchResponse { [] [responses partitions] }
     ListOffsetsResponse { [topics partitions] }
-    ListTimestampsResponse { [topics partitions] }
+    ListTimestampsResponse { [topics partitions] no_throttle_time }
     OffsetForLeaderEpochResponse { [topics partitions] }
     DeleteRecordsResponse { [topics partitions] }
-    TendTierResponse { [] }
+    TendTierResponse { [] no_throttle_time }
     FindCoordinatorResponse { [] [coordinators] }
     JoinGroupResponse { [] }
     SyncGroupResponse { [] }
@@ -150,12 +170,16 @@ codes! {
     DeleteAclsResponse { [filter_results] }
     DescribeClientQuotasResponse { [] }
     DescribeUserScramCredentialsResponse { [] [results] }
+    AlterClientQuotasResponse { [entries] }
+    AlterUserScramCredentialsResponse { [results] }
+    SaslHandshakeResponse { [] no_throttle_time }
+    SaslAuthenticateResponse { [] no_throttle_time }
     DescribeProducersResponse { [topics partitions] }
     ListConfigResourcesResponse { [] }
     DescribeTopicPartitionsResponse { [topics] }
     AlterReplicaLogDirsResponse { [results partitions] }
-    ValidateConfigResponse { [] }
-    WatchMetadataResponse { [] }
+    ValidateConfigResponse { [] no_throttle_time }
+    WatchMetadataResponse { [] no_throttle_time }
     CreateTopicsResponse { [topics] }
     DeleteTopicsResponse { [responses] }
     CreatePartitionsResponse { [results] }
@@ -164,26 +188,26 @@ codes! {
     ListPartitionReassignmentsResponse { [] }
     AlterConfigsResponse { [responses] }
     IncrementalAlterConfigsResponse { [responses] }
-    DescribeQuorumResponse { [] [topics partitions] }
+    DescribeQuorumResponse { [] [topics partitions] no_throttle_time }
     AddRaftVoterResponse { [] }
     RemoveRaftVoterResponse { [] }
     UnregisterBrokerResponse { [] }
     UpdateFeaturesResponse { [] [results] }
-    RestartCheckResponse { [] }
-    DisruptionLeaseResponse { [] }
-    DrainBrokerResponse { [] }
-    CordonBrokerResponse { [] }
-    DescribeBrokersResponse { [] }
-    ForgetBrokerResponse { [] }
-    BalanceClusterResponse { [] }
-    QuorumMessageResponse { [] }
-    FetchMetadataResponse { [] }
-    EnvelopeResponse { [] }
+    RestartCheckResponse { [] no_throttle_time }
+    DisruptionLeaseResponse { [] no_throttle_time }
+    DrainBrokerResponse { [] no_throttle_time }
+    CordonBrokerResponse { [] no_throttle_time }
+    DescribeBrokersResponse { [] no_throttle_time }
+    ForgetBrokerResponse { [] no_throttle_time }
+    BalanceClusterResponse { [] no_throttle_time }
+    QuorumMessageResponse { [] no_throttle_time }
+    FetchMetadataResponse { [] no_throttle_time }
+    EnvelopeResponse { [] no_throttle_time }
     BrokerRegistrationResponse { [] }
     BrokerHeartbeatResponse { [] }
     AlterPartitionResponse { [] [topics partitions] }
     AllocateProducerIdsResponse { [] }
-    CommitTierResponse { [] }
+    CommitTierResponse { [] no_throttle_time }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use crate::metadata::State;
 use crate::metrics::Client;
 use crate::node::Node;
 use crate::replica_manager::ReplicaManager;
+use crate::security::{Identity, Privilege, Session, Throttle};
 use crate::shard::Shard;
 use crate::tier::Tiers;
 use crate::trace::Span;
@@ -55,6 +56,8 @@ pub(crate) struct ConnectionContext {
     pub(crate) listener: Arc<str>,
     /// Where the client is.
     pub(crate) peer: SocketAddr,
+    pub(crate) session: Session,
+    pub(crate) throttle: Throttle,
     /// Whether another broker forwarded the request in an Envelope.
     pub(super) is_forwarded: bool,
     /// The broker whose heartbeats come by this connection.
@@ -72,13 +75,15 @@ impl ConnectionContext {
         apis: Arc<Apis>,
         shard: Rc<Shard>,
         listener: Arc<str>,
-        peer: SocketAddr,
+        session: Session,
     ) -> Self {
         Self {
             apis,
             shard,
             listener,
-            peer,
+            peer: session.address,
+            session,
+            throttle: Throttle::default(),
             is_forwarded: false,
             heartbeats_of: Cell::new(None),
             client: OnceCell::new(),
@@ -88,18 +93,34 @@ impl ConnectionContext {
     }
 
     /// The context of a forwarded request, whose client has this IPv4 or IPv6 address.
-    pub(crate) fn on_behalf_of(&self, address: &[u8]) -> Rc<Self> {
+    pub(crate) fn on_behalf_of(&self, identity: Identity, address: &[u8]) -> Rc<Self> {
         let ip = <[u8; 4]>::try_from(address)
             .map(IpAddr::from)
             .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
         let peer = ip.map_or(self.peer, |ip| SocketAddr::new(ip, 0));
         let (apis, shard) = (Arc::clone(&self.apis), Rc::clone(&self.shard));
-        let context = Self::new(apis, shard, Arc::clone(&self.listener), peer);
+        let session = Session::new(Arc::clone(&self.session.listener), peer);
+        session.set_identity(identity);
+        let context = Self::new(apis, shard, Arc::clone(&self.listener), session);
         Rc::new(Self { is_forwarded: true, ..context })
     }
 
-    /// Whether the client is trusted as a broker or an administrator, which depends on its listener.
-    pub(super) fn is_privileged(&self) -> bool {
+    /// Processes one SASL message.
+    pub(crate) async fn authenticate(
+        &self,
+        message: &[u8],
+    ) -> Result<(String, i64), (wire::ErrorCode, auth::Error)> {
+        let node = &self.shard.replicas.node;
+        let image = node.lifecycle.is_serving().then(|| node.state().image.security().clone());
+        self.session.authenticate(&node.security, image.as_ref(), message).await
+    }
+
+    /// Whether the client is trusted like a broker: it uses an internal listener, and no ACLs apply to it.
+    pub(crate) fn is_privileged(&self) -> bool {
+        self.session.privilege() != Privilege::Acls && self.is_internal()
+    }
+
+    pub(super) fn is_internal(&self) -> bool {
         self.shard.replicas.node.state().settings.broker.is_internal(&self.listener)
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
     let Body { frame, at } = body;
     let request = EnvelopeRequest {
         request_data: frame.freeze(),
-        request_principal: None,
+        request_principal: Some(call.context.session.identity().encode()),
         client_host_address: host,
         ..Default::default()
     };
@@ -76,7 +76,7 @@ pub(super) async fn to_controller(call: RequestContext, body: Body) -> Reply {
 }
 
 /// An answer with its length in front.
-fn framed(data: &Bytes) -> Reply {
+pub(crate) fn framed(data: &Bytes) -> Reply {
     let mut length = BytesMut::with_capacity(4);
     length.put_u32(u32::try_from(data.len()).expect("an answer is far below 4 GiB"));
     Reply::Send(vec![length.freeze(), data.clone()])

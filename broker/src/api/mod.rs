@@ -1,8 +1,10 @@
 //! The API table, which maps each API key to its handler. `pipeline` runs the stages before the handler.
 //!
-//! Produce and Fetch receive the raw frame, which they parse without copying.
+//! A row does not compile unless its request has an authorization [`Rule`]. Produce and Fetch receive the raw frame,
+//! which they parse without copying, and authorize each partition themselves.
 
 mod answer;
+mod authorize;
 mod cluster;
 mod context;
 mod data;
@@ -13,24 +15,26 @@ mod offsets;
 mod pipeline;
 mod security;
 mod settings;
+mod throttle;
 mod topics;
 mod txn;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use client::trace;
 use wire::frame;
-use wire::{ApiKey, ErrorCode, Reader, Request, Response, Str};
+use wire::{ApiKey, ErrorCode, Reader, Response, Str};
 use world::clock::LocalFuture;
 
 use crate::net::Reply;
 use crate::node::Node;
 use answer::Codes;
+use authorize::Rule;
 use context::RequestContext;
 
 pub(crate) use context::{Apis, ConnectionContext};
+pub(crate) use forward::framed;
 pub(crate) use pipeline::start;
 
 /// The list of what this broker answers. One row, one file.
@@ -98,8 +102,8 @@ switchboard! {
         Metadata => cluster::metadata,
         DescribeCluster => cluster::describe_cluster,
         DescribeAcls => security::describe_acls,
-        CreateAcls => security::create_acls,
-        DeleteAcls => security::delete_acls,
+        SaslHandshake => security::sasl_handshake,
+        SaslAuthenticate => security::sasl_authenticate,
         DescribeClientQuotas => security::describe_client_quotas,
         DescribeUserScramCredentials => security::describe_user_scram_credentials,
         DescribeProducers => data::describe_producers,
@@ -118,6 +122,10 @@ switchboard! {
         ListPartitionReassignments => topics::list_partition_reassignments,
         AlterConfigs => settings::alter_configs,
         IncrementalAlterConfigs => settings::incremental_alter_configs,
+        CreateAcls => security::create_acls,
+        DeleteAcls => security::delete_acls,
+        AlterClientQuotas => security::alter_client_quotas,
+        AlterUserScramCredentials => security::alter_user_scram_credentials,
         DescribeQuorum => cluster::describe_quorum,
         AddRaftVoter => cluster::add_raft_voter,
         RemoveRaftVoter => cluster::remove_raft_voter,
@@ -165,14 +173,14 @@ pub(crate) fn advertised(key: ApiKey) -> std::ops::RangeInclusive<i16> {
     if key == ApiKey::Produce { 0..=*versions.end() } else { versions }
 }
 
-/// Reads the request, has it answered, writes the response.
+/// Decodes and authorizes a request, runs its handler, and encodes the response.
 fn decoded<R, F>(
     call: RequestContext,
     body: Body,
     handle: fn(RequestContext, R) -> F,
 ) -> LocalFuture<Reply>
 where
-    R: Request + 'static,
+    R: Rule + 'static,
     R::Response: Codes,
     F: Future<Output = R::Response> + 'static,
 {
@@ -180,9 +188,23 @@ where
     // What follows a request is let be, as by Kafka: librdkafka 2.16 leaves three bytes behind a Metadata for all topics.
     let request = R::decode(&mut Reader::new(bytes.split_off(body.at)), call.version);
     match request {
-        Ok(request) => {
+        Ok(mut request) => {
+            let amend = match authorize::check(&call, &mut request) {
+                Ok(amend) => amend,
+                Err(denied) => return Box::pin(std::future::ready(call.respond(denied))),
+            };
+            let is_audited = call.audit_changes(|| request.changes());
             let answer = trace::within(call.trace, handle(call.clone(), request));
-            Box::pin(async move { call.answer(&answer.await, Duration::ZERO) })
+            Box::pin(async move {
+                let mut response = answer.await;
+                if is_audited {
+                    call.audit_result(&mut response.codes());
+                }
+                if let Some(amend) = amend {
+                    amend(&mut response, &call);
+                }
+                call.respond(response)
+            })
         }
         Err(error) => reject(&call, format!("cannot read {} v{}: {error}", R::NAME, call.version)),
     }

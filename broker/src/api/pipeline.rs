@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | Parse the header and create the request context | [`parse`] |
 //! | Check the API version | [`check_version`] |
-//! | Identify the client | [`ConnectionContext::is_privileged`] |
-//! | Authorize the request | [`authorize`] |
+//! | Require a current login | [`authenticate`] |
+//! | Check that the listener offers the API | [`check_listener`] |
 //! | Check that the broker can serve it | [`check_available`] |
-//! | Forward it, or run its handler | [`run`] |
+//! | Apply quotas | [`RequestContext::metered`] |
+//! | Forward it to the controller, with its principal | [`run`] |
+//! | Decode it, apply ACLs and run its handler | [`super::authorize`], [`dispatch`] |
 //! | Record metrics and encode the response | [`RequestContext::answer`] |
 //!
 //! Everything up to the handler runs synchronously, so a connection's requests start in arrival order. As in
@@ -26,6 +28,10 @@ use world::clock::LocalFuture;
 use super::context::{ConnectionContext, RequestContext};
 use super::{BETWEEN_BROKERS, Body, CONTROLLER, cluster, dispatch, forward, maintenance, versions};
 use crate::net::Reply;
+use crate::security::Privilege;
+
+/// The APIs that a client uses to log in.
+const LOGIN: [ApiKey; 3] = [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
 
 /// Starts the request in `frame`.
 pub(crate) fn start(context: &Rc<ConnectionContext>, frame: BytesMut) -> LocalFuture<Reply> {
@@ -36,12 +42,15 @@ pub(crate) fn start(context: &Rc<ConnectionContext>, frame: BytesMut) -> LocalFu
 fn run(context: &Rc<ConnectionContext>, frame: BytesMut) -> Result<LocalFuture<Reply>, Reply> {
     let (call, body) = parse(context, frame)?;
     check_version(&call)?;
-    authorize(&call)?;
+    authenticate(&call)?;
+    check_listener(&call)?;
     check_available(&call)?;
-    if CONTROLLER.contains(&call.key) && !context.is_forwarded {
-        return Ok(Box::pin(forward::to_controller(call, body)));
-    }
-    Ok(dispatch(call, body))
+    Ok(call.metered(body, |call, body| {
+        match CONTROLLER.contains(&call.key) && !call.context.is_forwarded {
+            true => Box::pin(forward::to_controller(call, body)),
+            false => dispatch(call, body),
+        }
+    }))
 }
 
 fn parse(
@@ -79,7 +88,7 @@ fn check_version(call: &RequestContext) -> Result<(), Reply> {
         }
         return Err(call.reject(format!("version {version} of {} is not supported", key.name())));
     }
-    if is_old(key, version) {
+    if is_old(key, version) && call.context.session.is_logged_in() {
         call.context.old_client.get_or_init(|| {
             let id = call.client_id.as_deref().unwrap_or_default();
             call.logs().metrics.old_clients.enter(id, &format!("{} v{version}", key.name()))
@@ -88,32 +97,56 @@ fn check_version(call: &RequestContext) -> Result<(), Reply> {
     Ok(())
 }
 
-/// Only controller APIs may be forwarded, and only privileged clients may use inter-broker and private APIs.
-fn authorize(call: &RequestContext) -> Result<(), Reply> {
+fn authenticate(call: &RequestContext) -> Result<(), Reply> {
+    let session = &call.context.session;
+    let is_login_step = match call.key {
+        ApiKey::SaslAuthenticate => !matches!(*session.sasl.borrow(), crate::security::Sasl::Idle),
+        key => LOGIN.contains(&key),
+    };
+    match session.is_logged_in() {
+        _ if is_login_step => Ok(()),
+        false => Err(Reply::Close(format!("{} before the SASL login", call.key.name()))),
+        true if session.has_expired(call.began) => {
+            Err(Reply::Close("the SASL session has expired".to_owned()))
+        }
+        true => Ok(()),
+    }
+}
+
+/// Only controller APIs may be forwarded. Inter-broker APIs need an internal listener. So do private ones, unless ACLs
+/// protect them.
+fn check_listener(call: &RequestContext) -> Result<(), Reply> {
     let (key, context) = (call.key, &call.context);
     if context.is_forwarded && !CONTROLLER.contains(&key) {
         return Err(call.reject(format!("{} cannot be forwarded", key.name())));
     }
-    if (BETWEEN_BROKERS.contains(&key) || key.is_private()) && !context.is_privileged() {
+    let config = &call.node().security.config;
+    let is_protected = config.has_authorizer()
+        && (!config.allow_by_default || context.session.privilege() != Privilege::Acls);
+    if (BETWEEN_BROKERS.contains(&key) || (key.is_private() && !is_protected))
+        && !context.is_internal()
+    {
         let reason = format!("{} is not available on listener {}", key.name(), context.listener);
         return Err(call.reject(reason));
     }
     Ok(())
 }
 
-/// A starting broker serves only other brokers and ApiVersions.
+/// A starting broker serves only logins and other brokers.
 fn check_available(call: &RequestContext) -> Result<(), Reply> {
-    if call.context.is_forwarded || BETWEEN_BROKERS.contains(&call.key) {
+    if call.context.is_forwarded || LOGIN.contains(&call.key) || BETWEEN_BROKERS.contains(&call.key)
+    {
         return Ok(());
     }
     let lifecycle = &call.node().lifecycle;
     if call.key == ApiKey::DescribeBrokers
+        && call.context.session.privilege() != Privilege::Acls
         && let Some(why) = lifecycle.not_ready.why()
     {
         // Only this broker knows why it is not ready, so the request is not forwarded.
         return Err(call.answer(&maintenance::describe_brokers::hindered(&why), Duration::ZERO));
     }
-    if call.key != ApiKey::ApiVersions && !lifecycle.is_serving() {
+    if !lifecycle.is_serving() {
         // Clients retry after a reset. Some give up after an orderly close.
         return Err(Reply::Reset("the broker is starting".to_owned()));
     }

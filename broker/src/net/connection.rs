@@ -9,7 +9,7 @@
 //! [`Limits::output_bytes_max`] wait for a slow reader. Dropping the connection drops what waits, never
 //! what was appended.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
@@ -78,6 +78,10 @@ pub(crate) struct Limits {
 pub(crate) enum End {
     #[error("closed by the client")]
     Client,
+    #[error("not authenticated")]
+    Unauthenticated,
+    #[error("timed out before the login")]
+    LoginTimeout,
     #[error("idle for too long")]
     Idle,
     #[error("timed out reading a request")]
@@ -115,6 +119,8 @@ struct Connection<F> {
     /// The client owes the rest of a frame: by when more is to come, and what there is. What was announced of it has its
     /// part of the memory budget, whatever else runs.
     frame_due: Option<(Duration, usize)>,
+    muted_until: Rc<Cell<Duration>>,
+    unmute: Option<LocalFuture<()>>,
 }
 
 /// A connection that has been accepted, and what it may use.
@@ -126,6 +132,8 @@ pub(crate) struct Accepted {
     pub(crate) limits: Limits,
     /// Becomes `true` when the broker stops: what runs is answered, nothing more is read.
     pub(crate) stopping: watch::Receiver<bool>,
+    /// Set by handlers when a quota is exceeded: no request is read or started before then. Otherwise zero.
+    pub(crate) muted_until: Rc<Cell<Duration>>,
 }
 
 /// Serves one connection to its end.
@@ -133,7 +141,7 @@ pub(crate) async fn serve<F>(accepted: Accepted, clock: &dyn Clock, start: F) ->
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
 {
-    let Accepted { stream, governor, scratch, limits, mut stopping } = accepted;
+    let Accepted { stream, governor, scratch, limits, mut stopping, muted_until } = accepted;
     let mut connection = Connection {
         stream,
         scratch,
@@ -149,6 +157,8 @@ where
         left: false,
         active_at: clock.tick(),
         frame_due: None,
+        muted_until,
+        unmute: None,
     };
     connection.stream.reset_when_dropped(true);
     let mut timer = clock.sleep(connection.limits.frame_time_max);
@@ -199,23 +209,46 @@ where
                 Err(end) => return Poll::Ready(end),
             };
             let (was_full, due) = (self.is_full(), self.output.bytes());
-            if let Poll::Ready(Err(error)) = self.output.poll_flush(&mut *self.stream, cx) {
-                return Poll::Ready(End::Io(error));
-            }
+            // A TLS stream may still hold bytes that have left the output.
+            let is_flushed = match self.output.poll_flush(&mut *self.stream, cx) {
+                Poll::Ready(Err(error)) => return Poll::Ready(End::Io(error)),
+                flushed => flushed.is_ready(),
+            };
             if self.output.bytes() < due {
                 // Who takes an answer is there, however long that was in coming.
                 self.active_at = clock.tick();
             }
             let is_done = self.running.is_empty() && self.held.is_empty();
-            if self.draining && is_done && self.output.bytes() == 0 {
+            if self.draining && is_done && is_flushed {
                 return Poll::Ready(End::Client);
             }
             // What came while it was full has woken us already, and will not again.
             let has_room_again = was_full && !self.is_full();
-            if !read && !answered && !has_room_again {
+            if !read && !answered && !has_room_again && !self.poll_unmute(clock, cx) {
                 return Poll::Pending;
             }
         }
+    }
+
+    fn is_muted(&self) -> bool {
+        !self.muted_until.get().is_zero()
+    }
+
+    /// Returns whether the connection was muted and no longer is.
+    fn poll_unmute(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> bool {
+        if !self.is_muted() {
+            return false;
+        }
+        let until = self.muted_until.get();
+        if !self.draining
+            && clock.tick() < until
+            && self.unmute.insert(clock.sleep_until(until)).as_mut().poll(cx).is_pending()
+        {
+            return false;
+        }
+        self.unmute = None;
+        self.muted_until.take();
+        true
     }
 
     /// Whether so much waits for the client that nothing more is read.
@@ -252,6 +285,7 @@ where
     /// Whether another request may come in.
     fn takes_more(&self) -> bool {
         !self.draining
+            && !self.is_muted()
             && self.running.len() + self.held.len() < self.limits.inflight_max
             && !self.is_full()
     }
@@ -259,9 +293,10 @@ where
     /// Starts what was read and need not wait; tells whether there was something.
     fn start_held(&mut self, clock: &dyn Clock) -> bool {
         let mut started = false;
-        while let Some(Frame { api, bytes, grant }) = self
-            .held
-            .pop_front_if(|next| self.running.is_empty() || self.pipelined == Some(next.api))
+        while !self.is_muted()
+            && let Some(Frame { api, bytes, grant }) = self
+                .held
+                .pop_front_if(|next| self.running.is_empty() || self.pipelined == Some(next.api))
         {
             self.pipelined = PIPELINED.contains(&api).then_some(api);
             let answer = (self.start)(bytes);

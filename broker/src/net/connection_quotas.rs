@@ -32,16 +32,25 @@ pub(crate) enum Refusal {
     Request,
     /// The broker does not serve yet.
     Starting,
+    /// Its address exceeds `connection_creation_rate`.
+    Rate,
+    /// Its credentials are invalid or were revoked.
+    Authentication,
+    /// It did not complete TLS and SASL in time.
+    LoginTimeout,
 }
 
 impl Refusal {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Full,
         Self::FullAddress,
         Self::Frame,
         Self::SlowFrame,
         Self::Request,
         Self::Starting,
+        Self::Rate,
+        Self::Authentication,
+        Self::LoginTimeout,
     ];
 
     /// How a label names it.
@@ -53,6 +62,9 @@ impl Refusal {
             Self::SlowFrame => "slow_frame",
             Self::Request => "bad_request",
             Self::Starting => "starting",
+            Self::Rate => "connection_rate",
+            Self::Authentication => "authentication",
+            Self::LoginTimeout => "login_timeout",
         }
     }
 }
@@ -66,9 +78,7 @@ impl ConnectionQuotas {
         listener: &str,
         broker: &BrokerConfig,
     ) -> Result<(), Refusal> {
-        let is_internal = |name: &str| broker.is_internal(name);
-        let has_bound =
-            !is_internal(listener) || broker.listeners.iter().all(|it| is_internal(&it.name));
+        let has_bound = broker.limits_connections(listener);
         let bound = |value: i32| usize::try_from(value).unwrap_or(0);
         if has_bound && self.open() >= bound(broker.max_connections) {
             return Err(Refusal::Full);

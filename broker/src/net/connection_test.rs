@@ -110,7 +110,12 @@ fn begin(
     let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES]));
     let stream = Box::new(Pipe(ours));
     spawn_local(async move {
-        serve(Accepted { stream, governor, scratch, limits, stopping }, &clock, answer).await;
+        serve(
+            Accepted { stream, governor, scratch, limits, stopping, muted_until: Rc::default() },
+            &clock,
+            answer,
+        )
+        .await;
         drop(running);
     });
     theirs

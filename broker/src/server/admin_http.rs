@@ -1,4 +1,4 @@
-//! Port 9644: `/livez /readyz /startupz /metrics`. Read-only; there is no way to change anything.
+//! Port 9644: `/livez /readyz /startupz /metrics /security`. Read-only; there is no way to change anything.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -24,6 +24,7 @@ pub(crate) async fn serve(listener: Box<dyn world::Listener>, exporter: Arc<Expo
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/startupz", get(started))
+        .route("/security", get(security))
         .route("/metrics", get(move || scrape(ask)))
         .with_state(Arc::clone(&exporter.readiness));
     // A task of its own: whatever became of a page, the probes are answered.
@@ -85,6 +86,10 @@ async fn ready(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String) 
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
+}
+
+async fn security(State(readiness): State<Arc<Readiness>>) -> impl IntoResponse {
+    ([(CONTENT_TYPE, "application/json")], readiness.node.security.status())
 }
 
 async fn started(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String) {

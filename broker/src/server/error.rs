@@ -35,6 +35,9 @@ pub enum StartError {
     /// A setting is invalid on this machine.
     #[error(transparent)]
     Config(#[from] config::ConfigError),
+    /// Certificates or credentials are missing or invalid.
+    #[error(transparent)]
+    Security(#[from] auth::Error),
     /// A listener's host cannot be resolved.
     #[error(
         "cannot listen on {0}: the host name does not resolve; hint: bind an IP address or leave \

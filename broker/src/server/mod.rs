@@ -5,6 +5,7 @@
 //! broker registers. Stop: accept nothing more, answer what runs, leave the quorum, close the logs cleanly.
 
 mod admin_http;
+mod authentication;
 mod error;
 mod listeners;
 mod socket_server;

@@ -10,12 +10,14 @@ use wire::ApiKey;
 use world::Incoming;
 use world::tasks::spawn_local;
 
+use super::authentication::{self, LOGIN_BYTES_MAX};
 use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
 use crate::memory::{Allowance, Governor, answer_budget, request_budget};
 use crate::net::{self, Accepted, ConnectionQuotas, Limits, Refusal, accept, serve, until_true};
 use crate::node::Node;
 use crate::router::{Job, Router};
+use crate::security::Session;
 use crate::shard::Shard;
 
 /// Requests of one connection that run at once.
@@ -66,6 +68,9 @@ pub(super) async fn accept_on(
     let serving = accept(listener, &*clock, async move |incoming| {
         let peer = incoming.peer();
         let state = dealing.node.state();
+        let Some(delay) = limit_rate(&dealing.node, &name, peer.ip()).await else {
+            return dealing.connections.refuse(Refusal::Rate);
+        };
         if let Err(why) = dealing.connections.enter(peer.ip(), &name, &state.settings.broker) {
             dealing.connections.refuse(why);
             tracing::warn!(
@@ -78,7 +83,7 @@ pub(super) async fn accept_on(
         let name = Arc::clone(&name);
         let server = Arc::clone(&dealing);
         let job: Job<Shard> = Box::new(move |shard| {
-            spawn_local(serve_on(server, Rc::clone(shard), name, incoming));
+            spawn_local(serve_on(server, Rc::clone(shard), name, incoming, delay));
         });
         dealing.shards.shard(turn).send(job);
     });
@@ -90,11 +95,26 @@ pub(super) async fn accept_on(
     }
 }
 
+/// Applies the connection rate quotas. Returns the connection's delay, or `None` if it must be closed.
+async fn limit_rate(node: &Node, listener: &str, address: IpAddr) -> Option<Duration> {
+    let (state, quotas, clock) = (node.state(), &node.security.quotas, &node.world.clock);
+    if !state.settings.broker.limits_connections(listener) {
+        return Some(Duration::ZERO);
+    }
+    let delay = quotas.connect(&state.image.security().quotas, address, clock.tick())?;
+    let pause = quotas.accept(state.settings.broker.max_connection_creation_rate, clock.tick());
+    if !pause.is_zero() {
+        clock.sleep(pause).await;
+    }
+    Some(delay)
+}
+
 async fn serve_on(
     server: Arc<SocketServer>,
     shard: Rc<Shard>,
     listener: Arc<str>,
     incoming: Box<dyn Incoming>,
+    delay: Duration,
 ) {
     let peer = incoming.peer();
     let _left = LeaveOnDrop { server: Arc::clone(&server), peer: peer.ip() };
@@ -105,16 +125,13 @@ async fn serve_on(
             return;
         }
     };
-    let is_internal = server.node.state().settings.broker.is_internal(&listener);
-    let accepted = Accepted {
-        stream,
-        governor: if is_internal { server.governor.internal() } else { server.governor.clone() },
-        scratch: Rc::clone(&shard.scratch),
-        limits: limits(&server.node.state().settings.broker, is_internal),
-        stopping: server.node.lifecycle.stopping(),
-    };
-    let context = Rc::new(ConnectionContext::new(Arc::clone(&server.apis), shard, listener, peer));
-    let end = serve(accepted, &*server.node.world.clock, |frame| api::start(&context, frame)).await;
+    if !delay.is_zero() {
+        server.node.world.clock.sleep(delay).await;
+    }
+    let session = Session::new(server.node.security.listener(&listener), peer);
+    let context =
+        Rc::new(ConnectionContext::new(Arc::clone(&server.apis), shard, listener, session));
+    let end = run(&server, &context, stream).await;
     if let Some(broker) = context.heartbeats_of.get() {
         connection_lost(&server.apis.controller, broker);
     }
@@ -128,6 +145,9 @@ async fn serve_on(
             tracing::debug!(%peer, %error, "connection ended");
             return;
         }
+        // The audit log has the reason, at a limited rate.
+        net::End::Unauthenticated => return server.connections.refuse(Refusal::Authentication),
+        net::End::LoginTimeout => return server.connections.refuse(Refusal::LoginTimeout),
         net::End::SlowFrame => Refusal::SlowFrame,
         net::End::Refused(_) => Refusal::Request,
         net::End::Reset(_) => Refusal::Starting,
@@ -135,6 +155,33 @@ async fn serve_on(
     };
     server.connections.refuse(why);
     tracing::info!(%peer, reason = %end, "connection closed");
+}
+
+async fn run(
+    server: &SocketServer,
+    context: &Rc<ConnectionContext>,
+    stream: Box<dyn world::Stream>,
+) -> net::End {
+    let node = &server.node;
+    let (stream, transport) = match Box::pin(authentication::establish(node, context, stream)).await
+    {
+        Ok(established) => established,
+        Err(end) => return end,
+    };
+    let is_internal = context.is_privileged();
+    let accepted = Accepted {
+        stream,
+        governor: if is_internal { server.governor.internal() } else { server.governor.clone() },
+        scratch: Rc::clone(&context.shard.scratch),
+        limits: limits(&node.state().settings.broker, is_internal),
+        stopping: node.lifecycle.stopping(),
+        muted_until: Rc::clone(&context.throttle.muted_until),
+    };
+    tokio::select! {
+        biased;
+        end = authentication::revocation(node, &context.session, transport) => end,
+        end = serve(accepted, &*node.world.clock, |frame| api::start(context, frame)) => end,
+    }
 }
 
 /// Counts the connection out, also when its task is dropped.
@@ -161,6 +208,7 @@ fn limits(broker: &BrokerConfig, is_internal: bool) -> Limits {
     Limits {
         frame_bytes_max: Rc::new(move |key| match is_internal && is_of_brokers(key) {
             true => frame_bytes_max.max(BROKERS_FRAME_BYTES_MAX),
+            false if key == ApiKey::SaslAuthenticate.number() => LOGIN_BYTES_MAX,
             false => frame_bytes_max,
         }),
         inflight_max: INFLIGHT_MAX,

@@ -31,6 +31,7 @@ use crate::peer::PeerConnector;
 use crate::quorum::{Identity, Quorum, QuorumRef};
 use crate::readiness::Readiness;
 use crate::replica_manager::Checkpoints;
+use crate::security::Security;
 use crate::shard::{Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
 use crate::tier::Tiers;
 use crate::{previous_broker_epoch, replication, tier};
@@ -45,6 +46,7 @@ pub(super) async fn begin(
     patience: Duration,
 ) -> Result<Running, StartError> {
     let broker = settings.broker.clone();
+    let security = Arc::new(Security::load(&world, &settings)?);
 
     let data_dir = take_data_dir(&world, &broker, bucket.as_deref(), patience).await?;
     let log_dir = LogDir::open(Arc::clone(&world.disk), &data_dir.path)?;
@@ -58,7 +60,10 @@ pub(super) async fn begin(
         Ok(0) | Err(_) => world.tasks.cores().div_ceil(2),
         Ok(count) => count,
     };
-    let (node, quorum, quorum_ref) = open_quorum(world, &settings, &data_dir, shard_count).await?;
+    let (node, quorum, quorum_ref) =
+        open_quorum(world, &settings, &data_dir, shard_count, security).await?;
+    node.security.start_reloading();
+    super::authentication::watch_credentials(&node);
     let world = &node.world;
     let (tiers, carrier) = Tiers::new(world, &data_dir.path, log_dir.clone(), bucket, &broker);
     let metrics = Arc::new(Metrics::new(shard_count, &broker, &*world.clock));
@@ -153,19 +158,31 @@ async fn open_quorum(
     settings: &Settings,
     data_dir: &DataDir,
     shard_count: usize,
+    security: Arc<Security>,
 ) -> Result<(Arc<Node>, Quorum, QuorumRef), StartError> {
     let id = BrokerId(settings.broker.node_id);
     let cluster_id: Arc<str> = data_dir.cluster_id.as_str().into();
     let (publisher, states, recent) = Publisher::new(State::new(settings));
     let identity =
         Identity { cluster_id: Arc::clone(&cluster_id), node: id, directory: data_dir.directory };
-    let (lifecycle, peers) = (Lifecycle::new(), PeerConnector::new(world.clone(), id));
+    let (lifecycle, peers) =
+        (Lifecycle::new(), PeerConnector::new(world.clone(), id, Arc::clone(&security)));
     let (folder, not_ready) = (data_dir.metadata(), lifecycle.not_ready.clone());
     let (quorum, quorum_ref) =
         Quorum::open(world.clone(), peers.clone(), identity, &folder, publisher, not_ready).await?;
     let (leaderships, applied) = (quorum.leaderships(), AppliedMetadataOffset::new(shard_count));
-    let node =
-        Node { world, id, cluster_id, lifecycle, peers, states, leaderships, applied, recent };
+    let node = Node {
+        world,
+        id,
+        cluster_id,
+        lifecycle,
+        peers,
+        security,
+        states,
+        leaderships,
+        applied,
+        recent,
+    };
     Ok((Arc::new(node), quorum, quorum_ref))
 }
 

@@ -4,6 +4,7 @@
 //! ```text
 //! state/LIFE-VERSION-ID     klamm-state 1
 //!                           clusterId=…
+//!                           protections=…    what a restored cluster must have, such as `authorization`
 //!                           crc=…            CRC-32C of what follows the empty line: the records that make the state
 //! ```
 //!
@@ -61,7 +62,10 @@ impl Tiers {
         self.claim(node).await?;
         let life = state.image.life().map_or(0, |life| life.number);
         let key = format!("{PREFIX}{life:010}-{:020}-{}", state.version, self.new_id());
-        let object = encode(&node.cluster_id, &state.to_snapshot());
+        let mut public = state.clone();
+        public.image.remove_credentials();
+        let protections = node.security.protections(!state.settings.broker.is_controller_only());
+        let object = encode(&node.cluster_id, &protections, &public.to_snapshot());
         self.requests.put(key, object, Condition::None).await?;
         let mut keys = self.states().await?;
         keys.truncate(keys.len().saturating_sub(2));
@@ -88,7 +92,7 @@ impl Tiers {
                 Err(BucketError::NotFound(_)) => continue,
                 object => object.map_err(|error| error.to_string())?,
             };
-            let snapshot = match decode(&node.cluster_id, &object.bytes) {
+            let (snapshot, protections) = match decode(&node.cluster_id, &object.bytes) {
                 Ok(snapshot) => snapshot,
                 Err(Unusable::Damaged) => {
                     tracing::warn!(key, "a cluster metadata snapshot in the bucket is corrupt");
@@ -97,6 +101,11 @@ impl Tiers {
                 Err(Unusable::Refused(why)) => return Err(format!("{key}: {why}")),
             };
             let mut state = State::clone(&node.state());
+            node.security.check_protections(
+                protections,
+                !state.image.is_copy()
+                    && state.settings.broker.tier_restore == config::Restore::Whole,
+            )?;
             state.restore(snapshot, node.id).map_err(|error| format!("{key}: {error}"))?;
             return Ok(state);
         }
@@ -106,14 +115,16 @@ impl Tiers {
     }
 }
 
-fn encode(cluster_id: &str, snapshot: &[u8]) -> Bytes {
+fn encode(cluster_id: &str, protections: &str, snapshot: &[u8]) -> Bytes {
     let crc = crc32c(snapshot);
-    let head = format!("klamm-state 1\nclusterId={cluster_id}\ncrc={crc:08x}\n\n");
+    let head = format!(
+        "klamm-state 1\nclusterId={cluster_id}\nprotections={protections}\ncrc={crc:08x}\n\n"
+    );
     [head.as_bytes(), snapshot].concat().into()
 }
 
-/// The snapshot in an object.
-fn decode(cluster_id: &str, object: &Bytes) -> Result<Bytes, Unusable> {
+/// The snapshot in an object, and the protections of the cluster that wrote it.
+fn decode<'a>(cluster_id: &str, object: &'a Bytes) -> Result<(Bytes, &'a str), Unusable> {
     let end = object.windows(2).position(|two| two == b"\n\n").ok_or(Unusable::Damaged)?;
     let head = std::str::from_utf8(&object[..end]).map_err(|_| Unusable::Damaged)?;
     let (format, rest) = head.split_once('\n').ok_or(Unusable::Damaged)?;
@@ -133,7 +144,11 @@ fn decode(cluster_id: &str, object: &Bytes) -> Result<Bytes, Unusable> {
     }
     let snapshot = object.slice(end + 2..);
     let crc = value("crc").and_then(|crc| u32::from_str_radix(crc, 16).ok());
-    if crc == Some(crc32c(&snapshot)) { Ok(snapshot) } else { Err(Unusable::Damaged) }
+    if crc == Some(crc32c(&snapshot)) {
+        Ok((snapshot, value("protections").unwrap_or_default()))
+    } else {
+        Err(Unusable::Damaged)
+    }
 }
 
 #[cfg(test)]
@@ -142,8 +157,8 @@ mod tests {
 
     #[test]
     fn a_state_is_read_as_it_was_written_or_not_at_all() {
-        let object = encode("me", b"\n\nrecords");
-        assert_eq!(decode("me", &object).as_deref(), Ok(&b"\n\nrecords"[..]));
+        let object = encode("me", "authorization", b"\n\nrecords");
+        assert_eq!(decode("me", &object), Ok(("\n\nrecords".into(), "authorization")));
         let whose = decode("you", &object).unwrap_err().to_string();
         assert!(whose.starts_with("the snapshot belongs to cluster me; hint"), "{whose}");
         let newer = Bytes::from_static(b"klamm-state 2\nclusterId=me\n\n");

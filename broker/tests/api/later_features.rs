@@ -42,12 +42,9 @@ fn what_is_not_served_is_not_advertised() {
         for later in [
             ApiKey::AddPartitionsToTxn,
             ApiKey::EndTxn,
-            ApiKey::SaslHandshake,
-            ApiKey::AlterUserScramCredentials,
             ApiKey::ConsumerGroupHeartbeat,
             ApiKey::ShareFetch,
             ApiKey::GetTelemetrySubscriptions,
-            ApiKey::AlterClientQuotas,
         ] {
             assert!(public_keys().any(|key| key == later));
             assert!(!told.contains(&later.number()), "{later}");

@@ -76,6 +76,9 @@ pub enum ConfigError {
         /// The value of `controller.quorum.bootstrap.servers`.
         servers: String,
     },
+    /// Security settings are incomplete or contradict each other.
+    #[error("{0}")]
+    Security(String),
     /// A line, a variable or an argument that is no setting at all.
     #[error("{place}: {problem}")]
     Syntax {

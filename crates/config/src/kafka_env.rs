@@ -26,7 +26,8 @@ impl KafkaEnvironment {
             if name == "CLUSTER_ID" {
                 found.settings.insert(CLUSTER_ID.to_owned(), value);
             } else if let Some(key) = key_of(&name) {
-                if matches!(broker::find(&key), Err(ConfigError::Unknown { .. })) {
+                let is_security = key.starts_with("ssl.") || key.starts_with("sasl.");
+                if !is_security && matches!(broker::find(&key), Err(ConfigError::Unknown { .. })) {
                     found.unrecognized.push(name);
                 } else {
                     found.settings.insert(key, value);
@@ -42,7 +43,7 @@ fn key_of(name: &str) -> Option<String> {
     let rest = name.strip_prefix("KAFKA_").filter(|rest| !is_service_link(rest))?;
     Some(match rest.strip_prefix("CFG_").unwrap_or(rest) {
         "CLUSTER_ID" | "KRAFT_CLUSTER_ID" => CLUSTER_ID.to_owned(),
-        rest => rest.to_ascii_lowercase().replace('_', "."),
+        rest => rest.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"),
     })
 }
 

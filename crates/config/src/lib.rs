@@ -35,6 +35,7 @@ pub mod problems;
 pub mod properties;
 pub mod reference;
 pub mod rows;
+mod security;
 pub mod setting;
 pub mod settings;
 pub mod sources;
@@ -46,7 +47,9 @@ pub use error::ConfigError;
 pub use problems::problems_of_broker;
 pub use rows::broker::BrokerConfig;
 pub use rows::group::validate_group_config;
+pub use rows::security::{ListenerConfig, SecurityConfig};
 pub use rows::topic::{TopicConfig, validate_topic_config};
+pub use security::{ListenerSecurity, Protocol};
 pub use setting::{Kind, Setting};
 pub use settings::{Scope, Settings, validate_broker_config};
 pub use value::{

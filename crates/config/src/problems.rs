@@ -26,7 +26,12 @@ fn problems(
     let alone = all.iter().filter_map(|(key, value)| {
         match check(&Properties::from([(key.clone(), value.clone())])) {
             // Another one of them may go with it.
-            Ok(()) | Err(ConfigError::Conflict { .. } | ConfigError::UnknownVoters { .. }) => None,
+            Ok(())
+            | Err(
+                ConfigError::Conflict { .. }
+                | ConfigError::UnknownVoters { .. }
+                | ConfigError::Security(_),
+            ) => None,
             Err(error) => Some((key.clone(), error.to_string())),
         }
     });

@@ -48,7 +48,7 @@ fn entry(line: &str) -> Result<(String, String), String> {
     let mut chars = line.chars().peekable();
     let key = text(&mut chars, |c| c == '=' || c == ':' || c.is_whitespace())?;
     if key.is_empty() {
-        return Err(format!("expected key=value, found {line:?}"));
+        return Err("expected key=value, but the key is empty".to_owned());
     }
     skip_spaces(&mut chars);
     if chars.next_if(|&c| c == '=' || c == ':').is_some() {
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn what_is_no_entry_is_named_by_its_line() {
         for (text, expected) in [
-            ("a=1\n=2", "line 2: expected key=value, found \"=2\""),
+            ("a=1\n=2", "line 2: expected key=value, but the key is empty"),
             ("a = \\u00g0", "line 1: expected four hexadecimal digits after \\u"),
             ("\n\na = \\uD83D", "line 3: unpaired surrogate in a Unicode escape"),
         ] {

@@ -58,7 +58,9 @@ impl Settings {
         for (key, value) in &fixed {
             broker::find(key)?.check(value)?;
         }
-        Self::layered(Properties::new(), Properties::new(), fixed)
+        let settings = Self::layered(Properties::new(), Properties::new(), fixed)?;
+        settings.check_security()?;
+        Ok(settings)
     }
 
     /// The same static layers under other dynamic ones.

@@ -17,8 +17,17 @@ const PREFIX: &str = "KLAMM_";
 const VARIABLE: &str = "${env:";
 
 /// Variables with our prefix that are no settings: they belong to the command line and to the tests.
-const OTHERS: &[&str] =
-    &["KLAMM_BIN", "KLAMM_CACHE", "KLAMM_KUBE", "KLAMM_LOG", "KLAMM_UPDATE", "KLAMM_BOOTSTRAP"];
+const OTHERS: &[&str] = &[
+    "KLAMM_BIN",
+    "KLAMM_CACHE",
+    "KLAMM_KUBE",
+    "KLAMM_LOG",
+    "KLAMM_UPDATE",
+    "KLAMM_BOOTSTRAP",
+    "KLAMM_PROFILE",
+    "KLAMM_COMMAND_CONFIG",
+    "KLAMM_SASL_PASSWORD",
+];
 
 /// Merges the text of a properties file, the process environment and `--set key=value` arguments; the
 /// later wins. Variables that do not begin with `KLAMM_` are skipped; keys are checked by

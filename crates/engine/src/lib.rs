@@ -17,6 +17,7 @@ pub mod log;
 pub mod metadata;
 pub mod now;
 pub mod replication;
+pub mod security;
 pub mod session;
 pub mod sessions;
 pub mod tier;

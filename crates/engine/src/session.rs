@@ -283,9 +283,16 @@ impl FetchSessions {
     /// # Errors
     /// See [`SessionError`].
     pub fn begin(&mut self, request: SessionRequest, now: Now) -> Result<FetchPlan, SessionError> {
+        // A consumer must not use or close a follower's session.
+        let is_foreign = self
+            .sessions
+            .get(&request.session_id)
+            .is_some_and(|it| it.replica.is_some() && request.replica.is_none());
         if request.epoch == 0 || request.epoch == -1 {
             // All is said anew: whatever session there was ends.
-            self.close(request.session_id);
+            if !is_foreign {
+                self.close(request.session_id);
+            }
             let kind = if request.epoch == 0 {
                 let SessionRequest { uses_topic_ids, replica, .. } = request;
                 PlanKind::Create { uses_topic_ids, replica }
@@ -295,7 +302,11 @@ impl FetchSessions {
             return Ok(FetchPlan { partitions: request.partitions, kind });
         }
         let session_id = request.session_id;
-        let session = self.sessions.get_mut(&session_id).ok_or(SessionError::IdNotFound)?;
+        let session = self
+            .sessions
+            .get_mut(&session_id)
+            .filter(|_| !is_foreign)
+            .ok_or(SessionError::IdNotFound)?;
         if session.epoch != request.epoch {
             return Err(SessionError::InvalidEpoch);
         }

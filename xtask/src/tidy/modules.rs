@@ -8,6 +8,7 @@ use super::{Breach, Source};
 
 /// The broker's modules, lowest layer first. Modules of one layer may not import each other.
 const BROKER_LAYERS: &[&[&str]] = &[
+    &["security"],
     &[
         "data_dir",
         "errors",

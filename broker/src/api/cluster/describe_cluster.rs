@@ -1,11 +1,11 @@
 //! Answers ApiKey 60, DescribeCluster: the brokers, for those who administer.
 
+use wire::acl::{CLUSTER_NAME, ResourceType};
 use wire::describe_cluster::response::DescribeClusterBroker;
 use wire::{DescribeClusterRequest, DescribeClusterResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
 use super::super::{number, text};
-use super::operations;
 
 /// Kafka's codes of what a client believes to talk to.
 const BROKERS: i8 = 1;
@@ -53,9 +53,10 @@ pub(crate) async fn handle(
         cluster_id: Str::from(&*call.node().cluster_id),
         controller_id: call.node().advertised_controller().0,
         brokers: brokers.collect(),
-        cluster_authorized_operations: operations::if_asked(
+        cluster_authorized_operations: call.authorized_operations(
             request.include_cluster_authorized_operations,
-            operations::CLUSTER,
+            ResourceType::Cluster,
+            CLUSTER_NAME,
         ),
         ..Default::default()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use engine::BrokerId;
 use engine::metadata::{Partition, check_topic_name, is_internal};
+use wire::acl::{Operation, ResourceType};
 use wire::describe_topic_partitions::response::{
     Cursor, DescribeTopicPartitionsResponsePartition as PartitionResult,
     DescribeTopicPartitionsResponseTopic as TopicResult,
@@ -12,7 +13,6 @@ use wire::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, Erro
 
 use super::super::context::RequestContext;
 use super::super::number;
-use super::operations;
 
 /// Partitions in one response: the default of Kafka's `max.request.partition.size.limit`.
 const PAGE_MAX: i32 = 2000;
@@ -30,20 +30,30 @@ pub(crate) async fn handle(
         || (request.cursor.is_some() && !names.is_empty() && !names.contains(first_name))
     {
         response.topics =
-            names.iter().map(|name| topic_result(name, ErrorCode::InvalidRequest)).collect();
+            names.iter().map(|name| topic_result(&call, name, ErrorCode::InvalidRequest)).collect();
         return response;
     }
     if names.is_empty() {
-        names.extend(state.image.topics().map(|topic| &*topic.name));
+        names.extend(
+            state
+                .image
+                .topics()
+                .map(|topic| &*topic.name)
+                .filter(|name| call.would_allow(Operation::Describe, ResourceType::Topic, name)),
+        );
     }
     let reachable = state.image.live_brokers().filter(|(_, it)| call.address_of(it).is_some());
     let reachable: BTreeSet<BrokerId> = reachable.map(|(id, _)| id).collect();
     let mut left = request.response_partition_limit.clamp(1, PAGE_MAX);
     for name in names.split_off(first_name) {
+        if !call.allows(Operation::Describe, ResourceType::Topic, name) {
+            response.topics.push(topic_result(&call, name, ErrorCode::TopicAuthorizationFailed));
+            continue;
+        }
         let Some(topic) = state.image.topic(name) else {
             let code = check_topic_name(name)
                 .map_or(ErrorCode::InvalidTopic, |()| ErrorCode::UnknownTopicOrPartition);
-            response.topics.push(topic_result(name, code));
+            response.topics.push(topic_result(&call, name, code));
             continue;
         };
         let (first, mut partitions) =
@@ -66,7 +76,7 @@ pub(crate) async fn handle(
             response.topics.push(TopicResult {
                 topic_id: topic.id,
                 partitions,
-                ..topic_result(name, ErrorCode::None)
+                ..topic_result(&call, name, ErrorCode::None)
             });
         }
         if response.next_cursor.is_some() {
@@ -76,12 +86,16 @@ pub(crate) async fn handle(
     response
 }
 
-fn topic_result(name: &str, code: ErrorCode) -> TopicResult {
+fn topic_result(call: &RequestContext, name: &str, code: ErrorCode) -> TopicResult {
     TopicResult {
         error_code: number(code),
         name: Some(Str::from(name)),
         is_internal: is_internal(name),
-        topic_authorized_operations: operations::TOPIC,
+        topic_authorized_operations: call.authorized_operations(
+            code != ErrorCode::TopicAuthorizationFailed,
+            ResourceType::Topic,
+            name,
+        ),
         ..Default::default()
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use engine::BrokerId;
 use engine::metadata::{Partition, Topic, check_topic_name, is_internal};
+use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::metadata::request::MetadataRequestTopic;
 use wire::metadata::response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -15,7 +16,6 @@ use wire::{ErrorCode, MetadataRequest, MetadataResponse, Str, Uuid};
 use super::super::context::RequestContext;
 use super::super::number;
 use super::super::topics::auto_create;
-use super::operations;
 use crate::metadata::State;
 
 /// Topics may be asked for by id from here on; the two versions before have the field and refuse it.
@@ -55,6 +55,7 @@ impl Wanted {
 
 /// What a client is told of partitions.
 struct Told<'s> {
+    call: &'s RequestContext,
     state: &'s State,
     /// The brokers that it can reach.
     brokers: BTreeSet<BrokerId>,
@@ -62,8 +63,6 @@ struct Told<'s> {
 }
 
 pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> MetadataResponse {
-    let operations =
-        operations::if_asked(request.include_topic_authorized_operations, operations::TOPIC);
     let wanted = Wanted::read(request.topics, call.version);
     let failed = match &wanted {
         Wanted::Names(names) if request.allow_auto_topic_creation => {
@@ -75,9 +74,14 @@ pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> Me
     let state = call.state();
     let brokers = live_brokers(&call, &state);
     let ids = brokers.iter().map(|broker| BrokerId(broker.node_id));
-    let told = Told { state: &state, brokers: ids.collect(), version: call.version };
+    let told = Told { call: &call, state: &state, brokers: ids.collect(), version: call.version };
     let topics = match wanted {
-        Wanted::All => state.image.topics().map(|topic| describe(&told, topic)).collect(),
+        Wanted::All => state
+            .image
+            .topics()
+            .filter(|topic| call.would_allow(Operation::Describe, ResourceType::Topic, &topic.name))
+            .map(|topic| describe(&told, topic))
+            .collect(),
         Wanted::Ids(ids) => ids.into_iter().map(|id| by_id(&told, id)).collect(),
         Wanted::Names(names) => {
             names.into_iter().map(|name| by_name(&told, name, &failed)).collect()
@@ -87,7 +91,12 @@ pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> Me
     let authorized = |mut topic: MetadataResponseTopic| {
         // Only of what exists.
         if topic.error_code == 0 {
-            topic.topic_authorized_operations = operations;
+            let name = topic.name.as_deref().unwrap_or_default();
+            topic.topic_authorized_operations = call.authorized_operations(
+                request.include_topic_authorized_operations,
+                ResourceType::Topic,
+                name,
+            );
         }
         topic
     };
@@ -96,9 +105,10 @@ pub(crate) async fn handle(call: RequestContext, request: MetadataRequest) -> Me
         cluster_id: Some(Str::from(&*call.node().cluster_id)),
         controller_id: call.node().advertised_controller().0,
         topics: topics.into_iter().map(authorized).collect(),
-        cluster_authorized_operations: operations::if_asked(
+        cluster_authorized_operations: call.authorized_operations(
             request.include_cluster_authorized_operations,
-            operations::CLUSTER,
+            ResourceType::Cluster,
+            CLUSTER_NAME,
         ),
         ..Default::default()
     }
@@ -127,17 +137,25 @@ async fn create_missing(
     let missing: Vec<String> = names
         .iter()
         .filter(|name| state.image.topic(name).is_none() && check_topic_name(name).is_ok())
+        .filter(|name| call.would_allow(Operation::Describe, ResourceType::Topic, name))
         .map(ToString::to_string)
         .collect();
     if missing.is_empty() || !state.settings.broker.auto_create_topics_enable {
         return BTreeMap::new();
     }
+    let (missing, denied): (Vec<_>, Vec<_>) =
+        missing.into_iter().partition(|name| call.may_create_topic(name));
+    let denied = denied.into_iter().map(|name| (name, ErrorCode::TopicAuthorizationFailed));
+    if missing.is_empty() {
+        return denied.collect();
+    }
+    call.audit_changes(|| missing.iter().map(|name| format!("auto-create {name}")).collect());
     let failed = auto_create::create(call, missing).await.into_iter();
     let told = failed.map(|(name, (code, why))| {
         tracing::warn!(topic = name, code = code.name(), why, "cannot auto-create topic");
         (name, not_created(code))
     });
-    told.collect()
+    told.chain(denied).collect()
 }
 
 /// What a client hears of a topic that could not be created. At any other code librdkafka refuses all records for it,
@@ -155,10 +173,12 @@ fn by_name(
     name: Str,
     failed: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
-    if let Some(topic) = told.state.image.topic(&name) {
+    let is_allowed = told.call.allows(Operation::Describe, ResourceType::Topic, &name);
+    if is_allowed && let Some(topic) = told.state.image.topic(&name) {
         return describe(told, topic);
     }
     let code = match check_topic_name(&name) {
+        _ if !is_allowed => ErrorCode::TopicAuthorizationFailed,
         Err(_) => ErrorCode::InvalidTopic,
         Ok(()) => failed.get(name.as_str()).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition),
     };
@@ -172,9 +192,13 @@ fn by_name(
 
 fn by_id(told: &Told<'_>, id: Uuid) -> MetadataResponseTopic {
     match told.state.image.topic_by_id(id) {
-        Some(topic) => describe(told, topic),
-        None => MetadataResponseTopic {
-            error_code: number(ErrorCode::UnknownTopicId),
+        Some(topic) if told.call.allows(Operation::Describe, ResourceType::Topic, &topic.name) => {
+            describe(told, topic)
+        }
+        found => MetadataResponseTopic {
+            error_code: number(
+                found.map_or(ErrorCode::UnknownTopicId, |_| ErrorCode::TopicAuthorizationFailed),
+            ),
             name: None,
             topic_id: id,
             ..Default::default()

@@ -14,7 +14,7 @@ pub(super) mod envelope;
 pub(super) mod fetch_metadata;
 pub(super) mod list_config_resources;
 pub(super) mod metadata;
-pub(super) mod operations;
+
 pub(super) mod quorum_message;
 pub(super) mod remove_raft_voter;
 pub(super) mod unregister_broker;

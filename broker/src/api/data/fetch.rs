@@ -20,7 +20,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::ReplicaSelector;
 use engine::TopicId;
+use engine::security::QuotaKind;
 use engine::session::{FetchPlan, FetchSessions, Outcome, PartitionKey, TopicKey};
+use wire::acl::{Operation, ResourceType};
 use wire::fetch::response::{FetchableTopicResponse, NodeEndpoint, PartitionData};
 use wire::{ErrorCode, FetchResponse, Str, Uuid};
 
@@ -31,7 +33,7 @@ use super::leader_hint::Leaders;
 use crate::ids::PartitionId;
 use crate::log_reader::{LogReadResult, LogReader, PartitionRead, without_empty_batches};
 use crate::memory::Held;
-use crate::metadata::State;
+
 use crate::net::Reply;
 use crate::partition::{DirtyPartitions, FetchWait, View};
 use crate::shard::Shard;
@@ -54,10 +56,11 @@ pub(crate) async fn handle(call: RequestContext, body: Body) -> Reply {
         sessions.begin(session, call.now())
     };
     let mut waited = Duration::ZERO;
-    let (response, held) = match begun {
+    let (mut response, held) = match begun {
         Ok(plan) => fetch(&call, plan, fresh_id, &terms, &mut waited).await,
         Err(error) => (FetchResponse { error_code: error.code(), ..Default::default() }, None),
     };
+    response.throttle_time_ms = call.throttle_time_ms();
     let mut reply = call.answer(&response, waited);
     if let (Reply::Send(pieces), Some(held)) = (&mut reply, held)
         && let Some(last) = pieces.last_mut()
@@ -104,7 +107,7 @@ async fn fetch(
     let log_reader =
         LogReader { replicas: call.replicas(), tiers: call.tiers(), reader: &terms.reader };
     loop {
-        let (asks, mut found) = resolve(&call.state(), &plan);
+        let (asks, mut found) = resolve(call, terms, &plan);
         let most = asks.iter().map(PartitionRead::max_bytes).fold(0, usize::saturating_add);
         let most = most.min(terms.max_bytes);
         let mut held =
@@ -122,6 +125,9 @@ async fn fetch(
         if is_enough || is_final || is_about_nothing || clock.tick() >= deadline {
             if let Some(held) = &mut held {
                 held.keep(bytes);
+            }
+            if !terms.reader.is_replica() {
+                call.record_usage(QuotaKind::Fetch, bytes as f64);
             }
             let held = held.filter(|held| held.bytes() > 0);
             return (finish(call, plan, fresh_id, found, terms).await, held);
@@ -173,15 +179,30 @@ fn has_later_marks(
 }
 
 /// Names to ids. What does not exist is answered without asking anybody.
-fn resolve(state: &State, plan: &FetchPlan) -> (Vec<PartitionRead>, Vec<LogReadResult>) {
+/// Runs before every read, so ACL changes apply to partitions that a session has cached.
+fn resolve(
+    call: &RequestContext,
+    terms: &Terms,
+    plan: &FetchPlan,
+) -> (Vec<PartitionRead>, Vec<LogReadResult>) {
+    let state = call.state();
+    let may_read = |name: &str| {
+        terms.reader.is_replica() || call.allows(Operation::Read, ResourceType::Topic, name)
+    };
     let mut asks = Vec::with_capacity(plan.partitions.len());
     let mut found = Vec::new();
     for (slot, ((topic, index), wanted)) in plan.partitions.iter().enumerate() {
+        let requested = if let TopicKey::Name(name) = topic { Some(&**name) } else { None };
         let (topic, unknown) = match topic {
             TopicKey::Id(id) => (state.image.topic_by_id(*id), ErrorCode::UnknownTopicId),
             TopicKey::Name(name) => (state.image.topic(name), ErrorCode::UnknownTopicOrPartition),
         };
         match topic {
+            _ if terms.is_denied
+                || !topic.map(|it| &*it.name).or(requested).is_none_or(may_read) =>
+            {
+                found.push(LogReadResult::refused(slot, ErrorCode::TopicAuthorizationFailed));
+            }
             None => found.push(LogReadResult::refused(slot, unknown)),
             Some(topic) if topic.partition(*index).is_none() => {
                 found.push(LogReadResult::refused(slot, ErrorCode::UnknownTopicOrPartition));

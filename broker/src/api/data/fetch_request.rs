@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::BrokerId;
+use engine::security::QuotaKind;
 use engine::session::{SessionRequest, TopicKey, Wanted};
 use wire::visit::TopicRef;
 use wire::visit::fetch::Fetch;
@@ -21,6 +22,8 @@ pub(super) struct Terms {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) reader: Reader,
+    /// Whether the client claims to be a follower and may not act as one.
+    pub(super) is_denied: bool,
 }
 
 /// Reads a request. What is wrong with it ends its connection.
@@ -32,12 +35,20 @@ pub(super) fn read_request(
         .map_err(|error| format!("cannot read FetchRequest v{}: {error}", call.version))?;
     let unsigned = |value: i32| usize::try_from(value).unwrap_or(0);
     let fetch_max = call.state().settings.broker.fetch_max_bytes;
+    // One response takes at most a second's worth of the quota, so that throttle times stay short.
+    let fetch_max = call
+        .context
+        .throttle
+        .rate(QuotaKind::Fetch)
+        .map_or(fetch_max, |rate| fetch_max.min(rate.get() as i32));
+    let is_denied = request.replica_id >= 0 && !call.is_broker();
     let terms = Terms {
+        is_denied,
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         min_bytes: unsigned(request.min_bytes.min(request.max_bytes)),
         max_bytes: unsigned(request.max_bytes.min(fetch_max)),
         reader: match request.replica_id {
-            0.. => Reader::Replica {
+            0.. if !is_denied => Reader::Replica {
                 id: BrokerId(request.replica_id),
                 epoch: request.replica_epoch,
                 news: call

@@ -13,6 +13,7 @@ use engine::log::admit::Origin;
 use engine::metadata::is_internal;
 use storage::AppendError;
 use tokio::sync::oneshot;
+use wire::acl::{Operation, ResourceType};
 use wire::produce::response::{
     BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
@@ -149,6 +150,10 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
         .map_err(|error| format!("cannot read ProduceRequest v{}: {error}", call.version))?;
     let valid_acks = matches!(request.acks, -1..=1);
     let state = call.state();
+    let may_transact = request
+        .transactional_id
+        .is_none_or(|id| call.allows(Operation::Write, ResourceType::TransactionalId, id));
+    let may_write = |topic: &str| call.allows(Operation::Write, ResourceType::Topic, topic);
     let mut awaited = call.context.awaited.borrow_mut();
     let wanted = request
         .partitions()
@@ -160,6 +165,11 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
             let records = partition.records.as_ref();
             let header = records.and_then(|records| Header::parse(&frame[records.clone()]).ok());
             let target = match topic {
+                _ if !may_transact => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+                Some(topic) if !may_write(&topic.name) => Err(ErrorCode::TopicAuthorizationFailed),
+                None if id.is_zero() && !may_write(name) => {
+                    Err(ErrorCode::TopicAuthorizationFailed)
+                }
                 _ if !valid_acks => Err(ErrorCode::InvalidRequiredAcks),
                 // Transactions arrive later; until then no client can have begun one, and nobody could end it.
                 _ if request.transactional_id.is_some()
@@ -274,7 +284,7 @@ async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Dura
     });
     let node_endpoints = node_endpoints.collect();
     let response = ProduceResponse { responses, node_endpoints, ..Default::default() };
-    call.answer(&response, Duration::ZERO)
+    call.respond(response)
 }
 
 /// How an append ended; `None` when the client's patience did first. The append itself goes on.

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::group::{Description, MemberDescription};
+use wire::acl::ResourceType;
 use wire::describe_groups::response::{DescribedGroup, DescribedGroupMember};
 use wire::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, Str};
 
-use super::super::cluster::operations;
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
@@ -20,7 +20,6 @@ pub(crate) async fn handle(
     call: RequestContext,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let operations = operations::if_asked(request.include_authorized_operations, operations::GROUP);
     let mut groups = Vec::new();
     // A group that is named twice is described once: its members may take many times as much as its name.
     let mut named = BTreeSet::new();
@@ -38,7 +37,11 @@ pub(crate) async fn handle(
             }
         };
         if described.error_code == 0 {
-            described.authorized_operations = operations;
+            described.authorized_operations = call.authorized_operations(
+                request.include_authorized_operations,
+                ResourceType::Group,
+                &group_id,
+            );
         }
         groups.push(DescribedGroup { group_id, ..described });
     }

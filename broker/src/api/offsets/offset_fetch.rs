@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use engine::TopicPartition;
 use engine::group::{FetchedOffset, OffsetsWanted};
+use wire::acl::{Operation::Describe, ResourceType};
 use wire::offset_fetch::request::OffsetFetchRequestTopics;
 use wire::offset_fetch::response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -90,10 +91,21 @@ async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> Offset
 async fn fetch(
     call: &RequestContext,
     group: &str,
-    asked: Option<Vec<OffsetFetchRequestTopics>>,
+    mut asked: Option<Vec<OffsetFetchRequestTopics>>,
     require_stable: bool,
 ) -> Result<Topics, ErrorCode> {
+    if !call.allows(Describe, ResourceType::Group, group) {
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
     let state = call.state();
+    let is_denied = |topic: &mut OffsetFetchRequestTopics| {
+        let name = match call.version {
+            ..IDS_SINCE => Some(&*topic.name),
+            _ => state.image.topic_by_id(topic.topic_id).map(|it| &*it.name),
+        };
+        name.is_some_and(|name| !call.allows(Describe, ResourceType::Topic, name))
+    };
+    let denied = asked.as_mut().map_or_else(Vec::new, |it| it.extract_if(.., is_denied).collect());
     let (wanted, unknown) = match asked {
         None => (OffsetsWanted::All, Vec::new()),
         Some(topics) => {
@@ -109,6 +121,8 @@ async fn fetch(
     let fetched = look(call.shard(), group, move |groups| groups.fetch_offsets(&id, &wanted)).await;
     let fetched = fetched.map_err(code)?;
     let mut topics = describe(&state, fetched, call.version);
+    topics.retain(|topic| call.would_allow(Describe, ResourceType::Topic, &topic.name));
+    topics.extend(refuse_each(denied, ErrorCode::TopicAuthorizationFailed));
     topics.extend(refuse_each(unknown, ErrorCode::UnknownTopicId));
     Ok(topics)
 }

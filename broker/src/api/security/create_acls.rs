@@ -1,17 +1,34 @@
 //! Answers ApiKey 30, CreateAcls.
 
+use wire::acl::Acl;
 use wire::create_acls::response::AclCreationResult;
-use wire::{CreateAclsRequest, CreateAclsResponse, ErrorCode, Str};
+use wire::{CreateAclsRequest, CreateAclsResponse};
 
-use super::super::context::RequestContext;
-use super::super::number;
-use super::NO_AUTHORIZER;
+use super::{Outcome, decide, require_authorizer};
+use crate::api::context::RequestContext;
 
-pub(crate) async fn handle(_: RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
-    let refused = AclCreationResult {
-        error_code: number(ErrorCode::SecurityDisabled),
-        error_message: Some(Str::from_static(NO_AUTHORIZER)),
-        ..Default::default()
-    };
-    CreateAclsResponse { results: vec![refused; request.creations.len()], ..Default::default() }
+pub(crate) async fn handle(call: RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
+    let acls = acls(&request);
+    response(match require_authorizer(&call) {
+        Ok(()) => decide(&call, acls.len(), |controller| controller.create_acls(acls)).await,
+        Err(error) => vec![Err(error); acls.len()],
+    })
+}
+
+pub(in crate::api) fn acls(request: &CreateAclsRequest) -> Vec<Option<Acl>> {
+    let acls = request.creations.iter().map(|it| {
+        Acl::from_parts(
+            [it.resource_type, it.resource_pattern_type, it.operation, it.permission_type],
+            [&it.resource_name, &it.principal, &it.host],
+        )
+    });
+    acls.collect()
+}
+
+pub(in crate::api) fn response(outcomes: Vec<Outcome<()>>) -> CreateAclsResponse {
+    let results = outcomes.into_iter().map(|outcome| {
+        let (error_code, error_message) = outcome.err().unwrap_or_default();
+        AclCreationResult { error_code, error_message, ..Default::default() }
+    });
+    CreateAclsResponse { results: results.collect(), ..Default::default() }
 }

@@ -1,24 +1,55 @@
-//! Answers ApiKey 50, DescribeUserScramCredentials. No user has credentials.
+//! Answers ApiKey 50, DescribeUserScramCredentials.
 
-use wire::describe_user_scram_credentials::response::DescribeUserScramCredentialsResult;
+use std::collections::BTreeMap;
+
+use wire::describe_user_scram_credentials::response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
 use wire::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ErrorCode, Str,
 };
 
-use super::super::context::RequestContext;
-use super::super::number;
+use crate::api::context::RequestContext;
 
 pub(crate) async fn handle(
-    _: RequestContext,
+    call: RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let results =
-        request.users.into_iter().flatten().map(|user| DescribeUserScramCredentialsResult {
-            user: user.name,
-            error_code: number(ErrorCode::ResourceNotFound),
-            error_message: Some(Str::from_static("the user has no SCRAM credentials")),
+    let state = call.state();
+    let credentials = &state.image.security().credentials;
+    let mut mentions: BTreeMap<&str, usize> = BTreeMap::new();
+    for user in request.users.iter().flatten() {
+        *mentions.entry(&user.name).or_default() += 1;
+    }
+    if mentions.is_empty() {
+        mentions.extend(credentials.keys().map(|(user, _)| (&**user, 1)));
+    }
+    let results = mentions.into_iter().map(|(user, count)| {
+        let stored = credentials
+            .range((user.into(), i8::MIN)..=(user.into(), i8::MAX))
+            .filter(|_| count == 1);
+        let credential_infos: Vec<_> = stored
+            .map(|((_, mechanism), it)| CredentialInfo {
+                mechanism: *mechanism,
+                iterations: it.iterations,
+                ..Default::default()
+            })
+            .collect();
+        let (code, message) = match count {
+            2.. => (ErrorCode::DuplicateResource, Some("the user is named twice")),
+            _ if credential_infos.is_empty() => {
+                (ErrorCode::ResourceNotFound, Some("the user has no SCRAM credentials"))
+            }
+            _ => (ErrorCode::None, None),
+        };
+        DescribeUserScramCredentialsResult {
+            user: user.into(),
+            error_code: code.number(),
+            error_message: message.map(Str::from_static),
+            credential_infos,
             ..Default::default()
-        });
+        }
+    });
     DescribeUserScramCredentialsResponse {
         results: results.collect(),
         error_message: None,

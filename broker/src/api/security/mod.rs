@@ -1,9 +1,51 @@
-//! Security APIs, answered as Kafka does when it has no authorizer, quotas or SCRAM users.
+//! The APIs for SASL, ACLs, SCRAM credentials and quotas.
 
+pub(super) mod alter_client_quotas;
+pub(super) mod alter_user_scram_credentials;
 pub(super) mod create_acls;
 pub(super) mod delete_acls;
 pub(super) mod describe_acls;
 pub(super) mod describe_client_quotas;
 pub(super) mod describe_user_scram_credentials;
+pub(super) mod sasl_authenticate;
+pub(super) mod sasl_handshake;
 
-const NO_AUTHORIZER: &str = "no authorizer is configured on the broker";
+use engine::metadata::{Controller, Decision, SecurityResults};
+use wire::{ErrorCode, Str};
+
+use super::context::RequestContext;
+use super::text;
+use crate::errors::KafkaCode;
+use crate::security::Privilege;
+
+/// The result of one item of a request. An error is its code and message.
+pub(super) type Outcome<T> = Result<T, (i16, Option<Str>)>;
+
+fn failure<T>(code: ErrorCode, message: &impl std::fmt::Display) -> Outcome<T> {
+    Err((code.number(), text(message)))
+}
+
+/// Clients of a super listener may prepare ACLs before the authorizer is enabled.
+fn require_authorizer(call: &RequestContext) -> Outcome<()> {
+    if call.node().security.config.has_authorizer()
+        || call.context.session.privilege() == Privilege::SuperListener
+    {
+        return Ok(());
+    }
+    failure(ErrorCode::SecurityDisabled, &"no authorizer is configured on the broker")
+}
+
+/// Commits a decision about `count` items.
+async fn decide<T: Clone + Send + 'static>(
+    call: &RequestContext,
+    count: usize,
+    decide: impl FnOnce(&Controller<'_>) -> Decision<SecurityResults<T>> + Send + 'static,
+) -> Vec<Outcome<T>> {
+    match call.controller().control.decide(decide).await {
+        Ok(results) => results
+            .into_iter()
+            .map(|it| it.or_else(|error| failure(error.code(), &error)))
+            .collect(),
+        Err(error) => vec![failure(error.code(), &error); count],
+    }
+}

@@ -14,6 +14,7 @@ mod groups;
 mod process;
 mod replication;
 mod requests;
+mod security;
 mod storage;
 mod topics;
 
@@ -34,6 +35,7 @@ label.";
 /// All that a broker tells.
 pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Requests and connections", rows: requests::ROWS },
+    Section { title: "Security", rows: security::ROWS },
     Section { title: "Topics", rows: topics::ROWS },
     Section { title: "Replication", rows: replication::ROWS },
     Section { title: "Cluster", rows: cluster::ROWS },

@@ -9,11 +9,11 @@ use crate::value::{BucketUrl, Listener, QuorumVoter, ReplicaSelector, Restore, l
 
 use super::{defaults, known};
 
-const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
+pub(super) const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
     Setting::new(key, kind, Some(default))
 }
 
-const fn unset(key: &'static str, kind: Kind) -> Setting {
+pub(super) const fn unset(key: &'static str, kind: Kind) -> Setting {
     Setting::new(key, kind, None)
 }
 
@@ -69,10 +69,14 @@ settings! {
         /// `forward`. Defaults to the listener named `PLAINTEXT`, or else the first advertised
         /// listener.
         inter_broker_listener_name: Option<String> = unset("inter.broker.listener.name", Kind::String);
+        /// Selects the inter-broker listener by its name if `inter.broker.listener.name` is unset.
+        security_inter_broker_protocol: String =
+            row("security.inter.broker.protocol", Kind::String, "PLAINTEXT")
+                .valid(Valid::OneOf(&crate::Protocol::NAMES));
         /// Additional internal listeners. In Kafka, these are the controller listeners.
         controller_listener_names: String = row("controller.listener.names", Kind::List, "");
-        /// The security protocol of each listener, as `NAME:PROTOCOL`. This version supports only
-        /// `PLAINTEXT` and rejects listeners with another protocol.
+        /// The security protocol of each listener, as `NAME:PROTOCOL`. The protocols are `PLAINTEXT`,
+        /// `SSL`, `SASL_PLAINTEXT` and `SASL_SSL`.
         listener_security_protocol_map: String = row(
             "listener.security.protocol.map",
             Kind::String,
@@ -110,6 +114,12 @@ settings! {
         max_connections_per_ip: i32 = row("max.connections.per.ip", Kind::Int, "2147483647")
             .valid(Valid::AtLeast(0))
             .cluster_wide();
+        /// The maximum number of new connections per second. Other brokers are exempt if clients
+        /// use separate listeners.
+        max_connection_creation_rate: i32 =
+            row("max.connection.creation.rate", Kind::Int, "2147483647")
+                .valid(Valid::AtLeast(0))
+                .cluster_wide();
         /// Connections that are idle for this long are closed.
         connections_max_idle_ms: i64 = row("connections.max.idle.ms", Kind::Long, "600000");
         /// The maximum bytes of requests held in memory. At the limit, the broker stops reading
@@ -410,7 +420,10 @@ impl BrokerConfig {
 
     /// The listener on which brokers talk to each other.
     pub fn inter_broker_listener(&self) -> &Listener {
-        let name = self.inter_broker_listener_name.as_deref().unwrap_or("PLAINTEXT");
+        let name = self
+            .inter_broker_listener_name
+            .as_deref()
+            .unwrap_or(&self.security_inter_broker_protocol);
         let all = self.advertised();
         let named = all.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
         named.or(all.first()).expect("an empty list is refused")
@@ -432,6 +445,11 @@ impl BrokerConfig {
         is_it(&self.inter_broker_listener().name)
             || is_it("forward")
             || self.is_controllers(listener)
+    }
+
+    /// Whether connection limits apply to a listener. Clients must not be able to lock other brokers out.
+    pub fn limits_connections(&self, listener: &str) -> bool {
+        !self.is_internal(listener) || self.listeners.iter().all(|it| self.is_internal(&it.name))
     }
 
     /// Checks what no single row can.
@@ -543,7 +561,7 @@ impl BrokerConfig {
                 ));
             }
             match self.security_protocol(&listener.name) {
-                Some(protocol) if protocol.eq_ignore_ascii_case("PLAINTEXT") => {}
+                Some(protocol) if crate::Protocol::parse(protocol).is_some() => {}
                 // As in Kafka, controller listeners default to PLAINTEXT.
                 None if self.is_controllers(&listener.name) => {}
                 Some(protocol) => {
@@ -551,7 +569,7 @@ impl BrokerConfig {
                         "listeners",
                         listener,
                         format_args!("its security protocol {protocol}"),
-                        "only PLAINTEXT is supported in this version",
+                        "use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
                     ));
                 }
                 None => {
@@ -600,7 +618,7 @@ impl BrokerConfig {
     }
 
     /// The security protocol of a listener name.
-    fn security_protocol(&self, name: &str) -> Option<&str> {
+    pub(crate) fn security_protocol(&self, name: &str) -> Option<&str> {
         list(&self.listener_security_protocol_map)
             .filter_map(|entry| entry.split_once(':'))
             .find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name))
@@ -608,7 +626,7 @@ impl BrokerConfig {
     }
 }
 
-fn conflict(
+pub(crate) fn conflict(
     key: &str,
     value: impl fmt::Display,
     other: impl fmt::Display,
@@ -626,6 +644,8 @@ fn conflict(
 pub fn rows() -> impl Iterator<Item = &'static Setting> {
     BrokerConfig::ROWS
         .iter()
+        .chain(crate::SecurityConfig::ROWS)
+        .chain(super::security::listener_rows())
         .chain(defaults::ROWS)
         .chain(known::CONSTRUCTION)
         .chain(known::LATER)
@@ -636,6 +656,9 @@ pub fn rows() -> impl Iterator<Item = &'static Setting> {
 /// The row of a broker setting.
 pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
     if let Some(row) = rows().find(|row| row.key == key) {
+        return Ok(row);
+    }
+    if let Some((_, row)) = super::security::split_listener_key(key) {
         return Ok(row);
     }
     match known::REFUSED.iter().find(|(prefix, _)| key.starts_with(prefix)) {

@@ -13,7 +13,7 @@ const TRANSACTIONS: &str = "transactions are not supported yet";
 const CONSUMER_GROUPS: &str = "the consumer group protocol (KIP-848) is not supported yet";
 const SHARE_GROUPS: &str = "share groups (KIP-932) are not supported yet";
 const STREAMS_GROUPS: &str = "streams groups (KIP-1071) are not supported yet";
-const QUOTAS: &str = "quotas are not supported yet";
+const QUOTAS: &str = "quotas use token buckets, not sample windows";
 const METRICS: &str = "metrics are served for Prometheus at klamm.http.listener";
 const REMOVED: &str = "Kafka 4 removed this setting";
 const PLUGIN: &str = "Java classes cannot be loaded; leave it unset";
@@ -21,12 +21,10 @@ const PLUGIN: &str = "Java classes cannot be loaded; leave it unset";
 /// Keys that begin like this belong to features whose silent absence would be dangerous; none of them is
 /// accepted. With what to do.
 pub const REFUSED: &[(&str, &str)] = &[
-    ("ssl.", "TLS is not part of this version"),
-    ("sasl.", "SASL is not part of this version"),
-    ("listener.name.", "per-listener settings are not part of this version"),
+    ("listener.name.", "only TLS and SASL settings can be set per listener"),
+    ("sasl.kerberos.", "Kerberos is not supported; use SCRAM, OAUTHBEARER or mutual TLS"),
+    ("sasl.login.", "brokers log in with PLAIN or SCRAM, and load no Java classes; remove it"),
     ("delegation.token.", "delegation tokens are not part of this version"),
-    ("super.users", "access control is not part of this version"),
-    ("allow.everyone.if.no.acl.found", "access control is not part of this version"),
     ("client.quota.callback.", PLUGIN),
     ("security.providers", PLUGIN),
     ("config.providers.", PLUGIN),
@@ -126,7 +124,6 @@ pub const LATER: &[Setting] = &[
     known("replication.quota.window.num", Int, "11", "The number of samples kept for this quota.").valid(ONE).inert(QUOTAS),
     known("replication.quota.window.size.seconds", Int, "1", "The duration of each sample for this quota.").valid(ONE).inert(QUOTAS),
     unset("replica.alter.log.dirs.io.max.bytes.per.second", Long, "Bytes per second for moving replicas between directories.").valid(ZERO).per_broker().inert(QUOTAS),
-    known("max.connection.creation.rate", Int, "2147483647", "How many connections per second are accepted.").valid(ZERO).cluster_wide().inert(QUOTAS),
     known("max.connections.per.ip.overrides", String, "", "Per-address overrides of `max.connections.per.ip`, as `address:number`.").cluster_wide().inert("max.connections.per.ip applies to every address"),
     known("add.partitions.to.txn.retry.backoff.max.ms", Int, "100", "The maximum backoff when adding partitions to a transaction.").valid(ZERO).inert(TRANSACTIONS),
     known("add.partitions.to.txn.retry.backoff.ms", Int, "20", "The initial backoff when adding partitions to a transaction.").valid(ONE).inert(TRANSACTIONS),
@@ -182,11 +179,6 @@ pub const LATER: &[Setting] = &[
     known("group.streams.max.standby.replicas", Int, "2", "The most standby replicas that a group may ask for.").valid(ZERO).inert(STREAMS_GROUPS),
     known("group.streams.num.standby.replicas", Int, "0", "Standby replicas of a task's state.").valid(ZERO).inert(STREAMS_GROUPS),
     known("group.streams.session.timeout.ms", Int, "45000", "A member is removed after this long without a heartbeat.").valid(ONE).inert(STREAMS_GROUPS),
-    known("authorizer.class.name", String, "", "The Java class that allows or denies requests.").refused("access control is not part of this version; leave it unset"),
-    known("security.inter.broker.protocol", String, "PLAINTEXT", "The protocol between brokers.").refused("only PLAINTEXT is supported in this version"),
-    known("ssl.client.auth", String, "none", "Whether TLS clients must present a certificate.").refused("TLS is not part of this version"),
-    known("connection.failed.authentication.delay.ms", Int, "100", "The delay before a connection is closed after failed authentication.").valid(ZERO).inert("SASL is not supported yet"),
-    known("connections.max.reauth.ms", Long, "0", "The time after which a connection must re-authenticate.").refused("SASL is not part of this version"),
     unset("alter.config.policy.class.name", Kind::Class, "The Java class that allows or denies changes of settings.").refused(PLUGIN),
     unset("create.topic.policy.class.name", Kind::Class, "The Java class that allows or denies new topics.").refused(PLUGIN),
     unset("principal.builder.class", Kind::Class, "The Java class that builds the principal of a connection.").per_broker().refused(PLUGIN),

@@ -4,4 +4,5 @@ pub mod broker;
 pub mod defaults;
 pub mod group;
 pub mod known;
+pub mod security;
 pub mod topic;

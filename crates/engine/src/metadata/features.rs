@@ -23,6 +23,8 @@ pub(super) const LEVEL_OF_THE_FIRST: i16 = 1;
 pub(super) const LEVEL_OF_UPKEEP: i16 = 2;
 /// [`Record::Tier`], [`Record::Remnant`] and [`Record::Life`].
 pub(super) const LEVEL_OF_TIERS: i16 = 3;
+/// [`Record::Security`].
+pub(super) const LEVEL_OF_SECURITY: i16 = 4;
 
 /// A feature that this build knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub struct Feature {
 
 /// All features that this build knows.
 pub const FEATURES: &[Feature] =
-    &[Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_TIERS }];
+    &[Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_SECURITY }];
 
 /// The levels of a feature that a broker can go along with, as it says when it registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,6 +141,9 @@ pub enum FeatureProblem {
         "topic {0} has segments that exist only in remote storage; hint: delete the topic first"
     )]
     Tiered(Arc<str>),
+    /// Dropping ACLs could grant access, so even an unsafe downgrade is refused.
+    #[error("the cluster has ACLs, SCRAM credentials or quotas; hint: delete them first")]
+    Secured,
 }
 
 fn levels(supported: Option<&SupportedFeature>) -> String {
@@ -246,6 +251,12 @@ impl Controller<'_> {
         if let Some((id, broker)) = unable {
             let supported = broker.supported(name).cloned();
             return Err(FeatureProblem::Broker { id, supported });
+        }
+        if name == METADATA_VERSION
+            && level < LEVEL_OF_SECURITY
+            && self.image.security().records().next().is_some()
+        {
+            return Err(FeatureProblem::Secured);
         }
         let tiered = self.image.topics().find(|topic| !topic.tiers.is_empty());
         if let Some(topic) = tiered.filter(|_| level < LEVEL_OF_TIERS) {

@@ -31,6 +31,7 @@ mod names;
 mod partitions;
 pub mod placement;
 mod record;
+mod security;
 mod topics;
 mod upkeep;
 
@@ -62,6 +63,7 @@ pub use partitions::{
     Reassignment,
 };
 pub use record::{Record, Resource, ResourceError, Subject};
+pub use security::{CredentialChange, NAME_BYTES_MAX, QuotaChange, SecurityError, SecurityResults};
 pub use topics::{
     Assignment, ClaimTopicError, CreatePartitionsError, CreateTopicError, CreatedTopic,
     DeleteTopicError, DeletedTopic, NewPartitions, NewTopic, PARTITIONS_MAX_PER_REQUEST,

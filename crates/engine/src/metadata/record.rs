@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use crate::ids::{BrokerId, TopicId};
+use crate::security::SecurityRecord;
 use crate::tier::Tier;
 
-use super::features::{LEVEL_OF_THE_FIRST, LEVEL_OF_TIERS, LEVEL_OF_UPKEEP};
+use super::features::{LEVEL_OF_SECURITY, LEVEL_OF_THE_FIRST, LEVEL_OF_TIERS, LEVEL_OF_UPKEEP};
 use super::image::{Broker, Drain, Lease, Partition};
 use super::lives::Life;
 
@@ -20,6 +21,8 @@ pub enum Record {
         /// 22 characters of URL-safe base64.
         cluster_id: Arc<str>,
     },
+    /// An ACL, a SCRAM credential or a quota changes.
+    Security(SecurityRecord),
     /// A feature is finalized at this level (KIP-584); 0 removes it.
     Feature {
         /// Its name, such as `klamm.metadata.version`.
@@ -159,6 +162,7 @@ impl Record {
     pub fn level(&self) -> i16 {
         match self {
             Self::Tier { .. } | Self::Remnant { .. } | Self::Life { .. } => LEVEL_OF_TIERS,
+            Self::Security(_) => LEVEL_OF_SECURITY,
             Self::Drain { .. } | Self::Balance { .. } => LEVEL_OF_UPKEEP,
             Self::Cluster { .. }
             | Self::Feature { .. }
@@ -196,6 +200,7 @@ impl Record {
             | Self::ProducerIds { .. }
             | Self::Tier { .. }
             | Self::Remnant { .. }
+            | Self::Security(_)
             | Self::Life { .. } => None,
         }
     }

@@ -13,6 +13,7 @@ mod maintenance;
 mod partition;
 mod primitives;
 mod remote_storage;
+mod security;
 
 use self::primitives::{Reader, Writer};
 use super::record::Record;
@@ -71,6 +72,9 @@ const BALANCE: u8 = 15;
 const TIER: u8 = 16;
 const REMNANT: u8 = 17;
 const LIFE: u8 = 18;
+const ACL: u8 = 19;
+const CREDENTIAL: u8 = 20;
+const QUOTA: u8 = 21;
 
 impl Record {
     /// Appends the record's bytes.
@@ -164,6 +168,7 @@ impl Record {
                 w.bytes(&topic_id.0);
                 w.bool(*is_left);
             }
+            Self::Security(record) => w.security(record),
             Self::Life { life } => {
                 w.head(LIFE);
                 w.life(*life);
@@ -221,6 +226,9 @@ impl Record {
                 index: r.i32("index")?,
                 tier: r.tier()?,
             },
+            ACL => Self::Security(r.acl()?),
+            CREDENTIAL => Self::Security(r.credential()?),
+            QUOTA => Self::Security(r.quota()?),
             LIFE => Self::Life { life: r.life()? },
             REMNANT => Self::Remnant { topic_id: r.uuid("topic id")?, is_left: r.bool("is left")? },
             _ => return Err(DecodeRecordError::Unknown { kind, version }),

@@ -24,6 +24,7 @@ use config::Properties;
 use super::lives::Life;
 use super::record::{Record, Resource};
 use crate::ids::{BrokerId, TopicId};
+use crate::security::SecurityImage;
 
 /// The state after some prefix of the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +43,7 @@ pub struct Image {
     next_producer_id: i64,
     life: Option<Life>,
     last_broker_epoch: i64,
+    security: SecurityImage,
 }
 
 impl Image {
@@ -115,6 +117,7 @@ impl Image {
                 }
             }
             Record::Life { life } => self.life = *life,
+            Record::Security(record) => self.security.apply(record),
             Record::Remnant { topic_id, is_left: true } => {
                 Arc::make_mut(&mut self.remnants).insert(*topic_id);
             }
@@ -169,6 +172,7 @@ impl Image {
                 tier: *tier,
             }));
         }
+        records.extend(self.security.records().map(Record::Security));
         let remnants = self.remnants();
         records.extend(remnants.map(|topic_id| Record::Remnant { topic_id, is_left: true }));
         for (resource, overrides) in &*self.configs {
@@ -179,6 +183,16 @@ impl Image {
             }));
         }
         records
+    }
+
+    /// ACLs, credentials and quotas.
+    pub fn security(&self) -> &SecurityImage {
+        &self.security
+    }
+
+    /// Drops the SCRAM verifiers, from a copy that leaves the cluster.
+    pub fn remove_credentials(&mut self) {
+        self.security.credentials = Arc::default();
     }
 
     /// The cluster's id, once it has one.

@@ -133,10 +133,11 @@ impl Controller<'_> {
         let comes_back = |record: &Record| match record {
             // Other brokers have other needs.
             Record::Config { resource, .. } => !matches!(resource, Resource::Broker(_)),
-            Record::Remnant { .. } => true,
+            Record::Remnant { .. } | Record::Security(_) => true,
             _ => false,
         };
         records.extend(before.to_records().into_iter().filter(comes_back));
+        records.iter().try_for_each(|record| self.needs_level(record.level()))?;
         Ok((records, restored))
     }
 

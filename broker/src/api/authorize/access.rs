@@ -1,0 +1,138 @@
+//! Checks the ACLs for the client of a request, and writes its audit events.
+
+use engine::security::{Acls, Requester};
+use wire::ErrorCode;
+use wire::acl::Operation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+    IdempotentWrite, Read, Write,
+};
+use wire::acl::{CLUSTER_NAME, ResourceType};
+
+use crate::api::context::RequestContext;
+use crate::security::Privilege;
+
+impl RequestContext {
+    pub(in crate::api) fn is_unrestricted(&self) -> bool {
+        self.context.session.privilege() != Privilege::Acls
+    }
+
+    /// Whether the client may perform an operation that it asked for. A denial is audited.
+    pub(in crate::api) fn allows(
+        &self,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        self.would_allow(operation, kind, name) || self.deny(operation, kind, name)
+    }
+
+    pub(in crate::api) fn allows_on_cluster(&self, operation: Operation) -> bool {
+        self.allows(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// As [`Self::allows`] without auditing, for filtering a listing or trying an alternative.
+    pub(in crate::api) fn would_allow(
+        &self,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        self.decide(|acls, requester| acls.allows(requester, operation, kind, name))
+    }
+
+    pub(in crate::api) fn would_allow_on_cluster(&self, operation: Operation) -> bool {
+        self.would_allow(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    pub(in crate::api) fn may_create_topic(&self, name: &str) -> bool {
+        self.would_allow_on_cluster(Create) || self.allows(Create, ResourceType::Topic, name)
+    }
+
+    pub(super) fn may_write_any_topic(&self) -> bool {
+        self.decide(|acls, requester| acls.allows_any(requester, Write, ResourceType::Topic))
+    }
+
+    /// Whether the client may act as a broker. This is never allowed by default, since it bypasses all other ACLs.
+    pub(in crate::api) fn is_broker(&self) -> bool {
+        let has_acl = |acls: &Acls, requester: &Requester<'_>| {
+            acls.allows(
+                &Requester { allow_by_default: false, ..*requester },
+                ClusterAction,
+                ResourceType::Cluster,
+                CLUSTER_NAME,
+            )
+        };
+        (self.context.is_internal() && self.decide(has_acl))
+            || self.deny(ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// The client's operations on a resource, as a bit field (KIP-430).
+    pub(in crate::api) fn authorized_operations(
+        &self,
+        is_requested: bool,
+        kind: ResourceType,
+        name: &str,
+    ) -> i32 {
+        let operations: &[Operation] = match kind {
+            _ if !is_requested => return i32::MIN,
+            _ if !self.would_allow(Describe, kind, name) => &[],
+            ResourceType::Topic => {
+                &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+            }
+            ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            _ => &[
+                Create,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+            ],
+        };
+        operations
+            .iter()
+            .filter(|it| self.would_allow(**it, kind, name))
+            .map(|it| 1 << *it as i32)
+            .sum()
+    }
+
+    /// Returns whether anything was logged.
+    pub(in crate::api) fn audit_changes(&self, changes: impl FnOnce() -> Vec<String>) -> bool {
+        let audit = &self.node().security.audit;
+        let changes = if audit.logs_changes { changes() } else { Vec::new() };
+        for change in &changes {
+            audit.change(&self.context.session, self.key, change);
+        }
+        !changes.is_empty()
+    }
+
+    pub(in crate::api) fn audit_result(&self, codes: &mut dyn Iterator<Item = i16>) {
+        if let Some(code) = codes.filter(|code| *code != 0).find_map(ErrorCode::from_number) {
+            self.node().security.audit.change_failed(&self.context.session, self.key, code.name());
+        }
+    }
+
+    fn decide(&self, evaluate: impl FnOnce(&Acls, &Requester<'_>) -> bool) -> bool {
+        if self.is_unrestricted() {
+            return true;
+        }
+        let (node, identity) = (self.node(), self.context.session.identity());
+        let config = &node.security.config;
+        // While authorization is being enabled, a broker that has it may forward to a controller that does not.
+        let allow_by_default = config.allow_by_default || !config.has_authorizer();
+        let requester = Requester {
+            principal: &identity.principal,
+            address: self.context.peer.ip(),
+            allow_by_default,
+        };
+        // A starting broker may not have the latest ACLs, unless it is the active controller.
+        (node.lifecycle.is_serving() || self.context.is_forwarded)
+            && evaluate(&node.state().image.security().acls, &requester)
+    }
+
+    fn deny(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        self.node().security.audit.denied(&self.context.session, self.key, operation, kind, name);
+        false
+    }
+}

@@ -1,0 +1,70 @@
+//! The authorization rule of each API, with Kafka's operations and error codes.
+//!
+//! A rule runs before the handler. It denies the whole request, or removes the denied items and adds their errors to
+//! the response afterwards. A denied name gets the same error whether or not it exists.
+
+mod access;
+mod cluster;
+mod groups;
+mod partitions;
+mod topics;
+
+use wire::acl::ResourceType;
+use wire::{ErrorCode, Request};
+
+use super::context::RequestContext;
+
+const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed as i16;
+const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed as i16;
+const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed as i16;
+const TRANSACTION_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as i16;
+
+/// Edits the handler's response.
+type Amend<R> = Box<dyn FnOnce(&mut R, &RequestContext)>;
+
+/// `Err` is the response to a denied request. With `Ok`, the handler runs.
+type Verdict<R> = Result<Option<Amend<R>>, R>;
+
+/// How requests of one API are authorized and audited.
+pub(super) trait Rule: Request {
+    /// Called only for clients that ACLs apply to.
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response>;
+
+    /// The administrative changes that the request asks for, one per audit line. Must contain no secret.
+    fn changes(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+pub(super) fn check<R: Rule>(call: &RequestContext, request: &mut R) -> Verdict<R::Response> {
+    if call.is_unrestricted() { Ok(None) } else { request.authorize(call) }
+}
+
+/// Allows or denies the whole request.
+fn require<R>(is_allowed: bool, denied: impl FnOnce() -> R) -> Verdict<R> {
+    if is_allowed { Ok(None) } else { Err(denied()) }
+}
+
+fn amend<R>(edit: impl FnOnce(&mut R, &RequestContext) + 'static) -> Verdict<R> {
+    Ok(Some(Box::new(edit)))
+}
+
+/// Removes the items for which `deny` returns a result, and returns those results.
+fn remove_denied<T, D>(items: &mut Vec<T>, mut deny: impl FnMut(&T) -> Option<D>) -> Vec<D> {
+    let mut denied = Vec::new();
+    items.retain(|item| deny(item).map(|result| denied.push(result)).is_none());
+    denied
+}
+
+fn each<T, U>(items: &[T], map: impl FnMut(&T) -> U) -> Vec<U> {
+    items.iter().map(map).collect()
+}
+
+fn denied_code(kind: ResourceType) -> i16 {
+    match kind {
+        ResourceType::Topic => TOPIC_DENIED,
+        ResourceType::Group => GROUP_DENIED,
+        ResourceType::TransactionalId => TRANSACTION_DENIED,
+        _ => CLUSTER_DENIED,
+    }
+}

@@ -1,0 +1,139 @@
+//! Rules of the APIs that name partitions, and of InitProducerId.
+
+use wire::acl::Operation::{ClusterAction, Delete, Describe, IdempotentWrite, Read, Write};
+use wire::acl::ResourceType::{Topic, TransactionalId};
+
+use super::{
+    CLUSTER_DENIED, Rule, TOPIC_DENIED, TRANSACTION_DENIED, Verdict, amend, each, remove_denied,
+    require,
+};
+use crate::api::context::RequestContext;
+
+impl Rule for wire::ListOffsetsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        use wire::list_offsets::response::{
+            ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+        };
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.allows(Describe, Topic, &topic.name)).then(|| ListOffsetsTopicResponse {
+                name: topic.name.clone(),
+                partitions: each(&topic.partitions, |it| ListOffsetsPartitionResponse {
+                    partition_index: it.partition_index,
+                    error_code: TOPIC_DENIED,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.topics.extend(denied))
+    }
+}
+
+impl Rule for wire::ListTimestampsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        use wire::list_timestamps::response::{
+            ListTimestampsPartitionResponse, ListTimestampsTopicResponse,
+        };
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.allows(Describe, Topic, &topic.name)).then(|| ListTimestampsTopicResponse {
+                name: topic.name.clone(),
+                partitions: each(&topic.partitions, |it| ListTimestampsPartitionResponse {
+                    index: it.index,
+                    timestamp: -1,
+                    error_code: TOPIC_DENIED,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.topics.extend(denied))
+    }
+}
+
+impl Rule for wire::OffsetForLeaderEpochRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        use wire::offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTopicResult};
+        if call.would_allow_on_cluster(ClusterAction) {
+            return Ok(None);
+        }
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.allows(Describe, Topic, &topic.topic)).then(|| OffsetForLeaderTopicResult {
+                topic: topic.topic.clone(),
+                partitions: each(&topic.partitions, |it| EpochEndOffset {
+                    partition: it.partition,
+                    error_code: TOPIC_DENIED,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.topics.extend(denied))
+    }
+}
+
+impl Rule for wire::DeleteRecordsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        use wire::delete_records::response::{
+            DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+        };
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.allows(Delete, Topic, &topic.name)).then(|| DeleteRecordsTopicResult {
+                name: topic.name.clone(),
+                partitions: each(&topic.partitions, |it| DeleteRecordsPartitionResult {
+                    partition_index: it.partition_index,
+                    low_watermark: -1,
+                    error_code: TOPIC_DENIED,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.topics.extend(denied))
+    }
+
+    fn changes(&self) -> Vec<String> {
+        each(&self.topics, |topic| {
+            format!(
+                "{} before {:?}",
+                topic.name,
+                each(&topic.partitions, |it| (it.partition_index, it.offset))
+            )
+        })
+    }
+}
+
+impl Rule for wire::DescribeProducersRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        use wire::describe_producers::response::{PartitionResponse, TopicResponse};
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.allows(Read, Topic, &topic.name)).then(|| TopicResponse {
+                name: topic.name.clone(),
+                partitions: each(&topic.partition_indexes, |it| PartitionResponse {
+                    partition_index: *it,
+                    error_code: TOPIC_DENIED,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.topics.extend(denied))
+    }
+}
+
+impl Rule for wire::InitProducerIdRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        let (is_allowed, error_code) = match &self.transactional_id {
+            Some(id) => (call.allows(Write, TransactionalId, id), TRANSACTION_DENIED),
+            None => (
+                call.may_write_any_topic() || call.allows_on_cluster(IdempotentWrite),
+                CLUSTER_DENIED,
+            ),
+        };
+        require(is_allowed, || Self::Response {
+            error_code,
+            producer_id: -1,
+            producer_epoch: -1,
+            ..Default::default()
+        })
+    }
+}

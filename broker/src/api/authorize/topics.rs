@@ -1,0 +1,197 @@
+//! Rules of the APIs that manage topics and settings.
+
+use engine::metadata::Resource;
+use wire::acl::CLUSTER_NAME;
+use wire::acl::Operation::{self, Alter, AlterConfigs, Delete, Describe, DescribeConfigs};
+use wire::acl::ResourceType::{Cluster, Group, Topic};
+use wire::create_partitions::response::CreatePartitionsTopicResult;
+use wire::create_topics::response::CreatableTopicResult;
+use wire::delete_topics::response::DeletableTopicResult;
+use wire::describe_configs::response::DescribeConfigsResult;
+use wire::{ErrorCode, Str, Uuid};
+
+use super::{Rule, TOPIC_DENIED, Verdict, amend, denied_code, each, remove_denied};
+use crate::api::context::{RequestContext, topic_by};
+
+impl Rule for wire::CreateTopicsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.may_create_topic(&topic.name)).then(|| CreatableTopicResult {
+                name: topic.name.clone(),
+                error_code: TOPIC_DENIED,
+                error_message: None,
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, call| {
+            for topic in &mut response.topics {
+                if topic.error_code == 0 && !call.would_allow(DescribeConfigs, Topic, &topic.name) {
+                    *topic = CreatableTopicResult {
+                        name: topic.name.clone(),
+                        topic_id: topic.topic_id,
+                        error_message: None,
+                        topic_config_error_code: TOPIC_DENIED,
+                        ..Default::default()
+                    };
+                }
+            }
+            response.topics.extend(denied);
+        })
+    }
+
+    fn changes(&self) -> Vec<String> {
+        self.topics
+            .iter()
+            .filter(|_| !self.validate_only)
+            .map(|topic| topic.name.to_string())
+            .collect()
+    }
+}
+
+impl Rule for wire::DeleteTopicsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        if call.would_allow_on_cluster(Delete) {
+            return Ok(None);
+        }
+        let mut denied = remove_denied(&mut self.topic_names, |name| {
+            deny_deletion(call, Some(name), Uuid::ZERO)
+        });
+        denied.extend(remove_denied(&mut self.topics, |topic| {
+            deny_deletion(call, topic.name.as_ref(), topic.topic_id)
+        }));
+        amend(|response: &mut Self::Response, _| response.responses.extend(denied))
+    }
+
+    fn changes(&self) -> Vec<String> {
+        let topics = each(&self.topics, |it| {
+            it.name.as_ref().map_or_else(|| format!("id {}", it.topic_id), ToString::to_string)
+        });
+        [topics, each(&self.topic_names, ToString::to_string)].concat()
+    }
+}
+
+fn deny_deletion(
+    call: &RequestContext,
+    name: Option<&Str>,
+    topic_id: Uuid,
+) -> Option<DeletableTopicResult> {
+    let state = call.state();
+    let existing =
+        topic_by(&state, name.map_or("", Str::as_str), topic_id).map(|topic| &*topic.name);
+    let code = match name.map(Str::as_str).or(existing) {
+        _ if name.is_some() != topic_id.is_zero() => ErrorCode::InvalidRequest,
+        None => ErrorCode::UnknownTopicId,
+        Some(name) if call.allows(Delete, Topic, name) => return None,
+        Some(name) if existing.is_none() && call.would_allow(Describe, Topic, name) => {
+            ErrorCode::UnknownTopicOrPartition
+        }
+        Some(_) => ErrorCode::TopicAuthorizationFailed,
+    };
+    Some(DeletableTopicResult {
+        name: name.cloned(),
+        topic_id,
+        error_code: code.number(),
+        ..Default::default()
+    })
+}
+
+impl Rule for wire::CreatePartitionsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        let denied = remove_denied(&mut self.topics, |topic| {
+            (!call.allows(Alter, Topic, &topic.name)).then(|| CreatePartitionsTopicResult {
+                name: topic.name.clone(),
+                error_code: TOPIC_DENIED,
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.results.extend(denied))
+    }
+
+    fn changes(&self) -> Vec<String> {
+        self.topics
+            .iter()
+            .filter(|_| !self.validate_only)
+            .map(|it| format!("{} to {} partitions", it.name, it.count))
+            .collect()
+    }
+}
+
+impl Rule for wire::DescribeConfigsRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        let denied = remove_denied(&mut self.resources, |it| {
+            Some(DescribeConfigsResult {
+                error_code: deny_config(
+                    call,
+                    DescribeConfigs,
+                    it.resource_type,
+                    &it.resource_name,
+                )?,
+                error_message: None,
+                resource_type: it.resource_type,
+                resource_name: it.resource_name.clone(),
+                ..Default::default()
+            })
+        });
+        amend(|response: &mut Self::Response, _| response.results.extend(denied))
+    }
+}
+
+macro_rules! alter_configs {
+    ($request:ident, $module:ident) => {
+        impl Rule for wire::$request {
+            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+                let denied = remove_denied(&mut self.resources, |it| {
+                    let (resource_type, name) = (it.resource_type, &it.resource_name);
+                    Some(wire::$module::response::AlterConfigsResourceResponse {
+                        error_code: deny_config(call, AlterConfigs, resource_type, name)?,
+                        error_message: None,
+                        resource_type,
+                        resource_name: name.clone(),
+                        ..Default::default()
+                    })
+                });
+                amend(|response: &mut Self::Response, _| response.responses.extend(denied))
+            }
+
+            fn changes(&self) -> Vec<String> {
+                each(if self.validate_only { &[] } else { &self.resources[..] }, |it| {
+                    let settings = each(&it.configs, |it| setting(&it.name, it.value.as_deref()));
+                    let resource = Resource::parse(it.resource_type, &it.resource_name);
+                    let resource = resource.map(|it| format!("{it:?}")).unwrap_or_default();
+                    format!("{resource}: {}", settings.join(", "))
+                })
+            }
+        }
+    };
+}
+
+alter_configs!(AlterConfigsRequest, alter_configs);
+alter_configs!(IncrementalAlterConfigsRequest, incremental_alter_configs);
+
+/// The error code, if the operation on a resource's settings is denied.
+fn deny_config(
+    call: &RequestContext,
+    operation: Operation,
+    resource_type: i8,
+    name: &str,
+) -> Option<i16> {
+    let (kind, name) = match resource_type {
+        Resource::TOPIC => (Topic, name),
+        Resource::GROUP => (Group, name),
+        _ => (Cluster, CLUSTER_NAME),
+    };
+    (!call.allows(operation, kind, name)).then(|| denied_code(kind))
+}
+
+/// Shows a value only if its key is known not to hold a secret.
+fn setting(key: &str, value: Option<&str>) -> String {
+    let mut public = config::rows::topic::rows()
+        .chain(config::rows::broker::rows().filter(|row| !row.is_read_only()));
+    match value {
+        None => format!("{key} removed"),
+        Some(value) if public.any(|row| row.key == key && !row.is_sensitive()) => {
+            format!("{key}={value}")
+        }
+        Some(_) => format!("{key}=[hidden]"),
+    }
+}

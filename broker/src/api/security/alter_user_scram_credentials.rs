@@ -1,0 +1,71 @@
+//! Answers ApiKey 51, AlterUserScramCredentials.
+
+use std::collections::BTreeMap;
+
+use auth::sasl::scram::{Hash, ITERATIONS, Verifier};
+use engine::metadata::{CredentialChange, SecurityError};
+use engine::security::Credential;
+use wire::alter_user_scram_credentials::request::ScramCredentialUpsertion;
+use wire::alter_user_scram_credentials::response::AlterUserScramCredentialsResult;
+use wire::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+
+use super::{Outcome, decide};
+use crate::api::context::RequestContext;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
+    let deletions = request
+        .deletions
+        .iter()
+        .map(|it| ((it.name.as_str().into(), it.mechanism), hash(it.mechanism).map(|_| None)));
+    let upsertions = request
+        .upsertions
+        .iter()
+        .map(|it| ((it.name.as_str().into(), it.mechanism), credential(it).map(Some)));
+    let changes: Vec<CredentialChange> = deletions.chain(upsertions).collect();
+    response(&request, decide(&call, changes.len(), |it| it.alter_credentials(changes)).await)
+}
+
+fn hash(mechanism: i8) -> Result<Hash, SecurityError> {
+    Hash::from_code(mechanism).ok_or(SecurityError::Mechanism)
+}
+
+fn credential(upsertion: &ScramCredentialUpsertion) -> Result<Credential, SecurityError> {
+    let ScramCredentialUpsertion { mechanism, iterations, salt, salted_password, .. } = upsertion;
+    let hash = hash(*mechanism)?;
+    let count = u32::try_from(*iterations).ok().filter(|it| ITERATIONS.contains(it));
+    let count =
+        count.ok_or(SecurityError::Unacceptable("iterations must be between 4096 and 16384"))?;
+    if !(1..=1024).contains(&salt.len()) || salted_password.is_empty() {
+        return Err(SecurityError::Unacceptable(
+            "a salt of 1 to 1024 bytes and a salted password are required",
+        ));
+    }
+    let Verifier { salt, stored_key, server_key, .. } =
+        Verifier::new(hash, salted_password, salt, count);
+    Ok(Credential { salt, iterations: *iterations, stored_key, server_key })
+}
+
+/// One result per user. `outcomes` has the deletions first.
+pub(in crate::api) fn response(
+    request: &AlterUserScramCredentialsRequest,
+    outcomes: Vec<Outcome<()>>,
+) -> AlterUserScramCredentialsResponse {
+    let users = request
+        .deletions
+        .iter()
+        .map(|it| &it.name)
+        .chain(request.upsertions.iter().map(|it| &it.name));
+    let results = BTreeMap::from_iter(users.zip(outcomes)).into_iter().map(|(user, outcome)| {
+        let (error_code, error_message) = outcome.err().unwrap_or_default();
+        AlterUserScramCredentialsResult {
+            user: user.clone(),
+            error_code,
+            error_message,
+            ..Default::default()
+        }
+    });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}

@@ -1,0 +1,29 @@
+//! Answers ApiKey 36, SaslAuthenticate.
+
+use wire::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+
+use crate::api::context::RequestContext;
+use crate::api::text;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: SaslAuthenticateRequest,
+) -> SaslAuthenticateResponse {
+    match call.context.authenticate(&request.auth_bytes).await {
+        Ok((message, session_lifetime_ms)) => {
+            // Counts the connection against the user's quota.
+            call.resolve_quotas();
+            SaslAuthenticateResponse {
+                auth_bytes: message.into(),
+                session_lifetime_ms,
+                error_message: None,
+                ..Default::default()
+            }
+        }
+        Err((code, error)) => SaslAuthenticateResponse {
+            error_code: code.number(),
+            error_message: text(&error.about("Authentication failed")),
+            ..Default::default()
+        },
+    }
+}

@@ -1,0 +1,27 @@
+//! Answers ApiKey 17, SaslHandshake.
+
+use wire::{ErrorCode, SaslHandshakeRequest, SaslHandshakeResponse, Str};
+
+use crate::api::context::RequestContext;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: SaslHandshakeRequest,
+) -> SaslHandshakeResponse {
+    let session = &call.context.session;
+    let result = match call.version {
+        // The bare messages that follow version 0 are only read before the first login.
+        0 if session.is_logged_in() => Err(ErrorCode::IllegalSaslState),
+        _ => session.handshake(&call.node().security, &request.mechanism),
+    };
+    SaslHandshakeResponse {
+        error_code: result.err().map_or(0, ErrorCode::number),
+        mechanisms: session
+            .listener
+            .mechanisms
+            .iter()
+            .map(|it| Str::from_static(it.name()))
+            .collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,52 @@
+//! Certificates, logins, denials and quotas.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use engine::security::QuotaKind;
+
+use super::seconds;
+
+metrics! {
+    /// When a listener's certificate (`leaf`) and the first of its trusted CAs (`ca`) expire.
+    Gauge certificate_expiry_timestamp_seconds(listener, kind) = |seen, to| {
+        for listener in &seen.exporter.node.security.listeners {
+            let Some(tls) = listener.tls() else { continue };
+            for (kind, all) in [("leaf", tls.certificate.as_slice()), ("ca", &*tls.trusted)] {
+                if let Some(first) = all.iter().map(|it| it.not_after_ms).min() {
+                    to.of(&[&listener.settings.name, kind], seconds(first));
+                }
+            }
+        }
+    };
+    /// 1 if a listener's TLS files or OAuth signing keys cannot be reloaded.
+    Gauge security_reload_failed(listener) = |seen, to| {
+        for listener in &seen.exporter.node.security.listeners {
+            to.of(&[&listener.settings.name], u64::from(listener.is_stale()));
+        }
+    };
+    /// 1 if a listener requires SASL or a client certificate.
+    Gauge listener_authenticated(listener) = |seen, to| {
+        let security = &seen.exporter.node.security;
+        for listener in &security.listeners {
+            to.of(&[&listener.settings.name], u64::from(security.authenticates(listener)));
+        }
+    };
+    /// Logins and re-authentications, by result: `success` or `failure`. Failures include rejected
+    /// TLS handshakes.
+    Counter authentications_total(listener, result) = |seen, to| {
+        for listener in &seen.exporter.node.security.listeners {
+            to.of(&[&listener.settings.name, "success"], listener.logins.load(Relaxed));
+            to.of(&[&listener.settings.name, "failure"], listener.failed_logins.load(Relaxed));
+        }
+    };
+    /// Operations that ACLs denied.
+    Counter authorization_denied_total() = |seen, to| {
+        to.value(seen.exporter.node.security.audit.denials.load(Relaxed));
+    };
+    /// Time for which connections were delayed by a quota, such as `producer_byte_rate`.
+    Counter quota_throttle_seconds_total(quota) = |seen, to| {
+        for kind in QuotaKind::ALL {
+            to.of(&[kind.key()], seen.exporter.node.security.quotas.throttled(kind).as_secs_f64());
+        }
+    };
+}

@@ -1,0 +1,210 @@
+//! The server's side of a SASL login or re-authentication (KIP-368).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use auth::Error;
+use auth::sasl::oauth::Token;
+use auth::sasl::scram::{self, Challenge, ClientFirst, Hash, Verifier};
+use auth::sasl::{Mechanism, invalid_credentials, parse_plain};
+use engine::metadata::NAME_BYTES_MAX;
+use engine::security::{Credential, CredentialKey, SecurityImage};
+use wire::ErrorCode;
+use world::Pool;
+use world::tasks::blocking;
+
+use super::{Security, Session};
+
+type Stored = Option<(CredentialKey, Arc<Credential>)>;
+
+/// The state of the exchange.
+pub(crate) enum Sasl {
+    /// None is in progress.
+    Idle,
+    /// The client has chosen a mechanism.
+    Started(Mechanism),
+    /// The client owes its SCRAM proof.
+    Challenged(Box<(Challenge, Stored)>),
+    /// The connection is of no further use.
+    Failed,
+    /// The credentials cannot be checked at present. Clients treat a failed login as fatal, so none is reported.
+    Unavailable,
+}
+
+/// The server's next message, and the session's lifetime in milliseconds, which is 0 if it has none.
+type Step = (String, i64);
+
+impl Session {
+    /// Starts an exchange.
+    pub(crate) fn handshake(&self, security: &Security, name: &str) -> Result<(), ErrorCode> {
+        if !self.listener.settings.protocol.sasl {
+            return Err(ErrorCode::IllegalSaslState);
+        }
+        let mechanism = self.listener.mechanisms.iter().find(|it| it.name() == name);
+        let (code, reason) = match (self.sasl.replace(Sasl::Failed), mechanism) {
+            (Sasl::Idle, Some(mechanism)) => {
+                self.sasl.replace(Sasl::Started(*mechanism));
+                return Ok(());
+            }
+            (Sasl::Idle, None) => (
+                ErrorCode::UnsupportedSaslMechanism,
+                format!("the mechanism {name} is not enabled"),
+            ),
+            _ => (ErrorCode::IllegalSaslState, "unexpected SaslHandshake".to_owned()),
+        };
+        self.identity.take();
+        security.audit.login_failed(self, None, &reason);
+        Err(code)
+    }
+
+    /// Processes one message of the client. `image` is `None` until the broker's metadata is current.
+    pub(crate) async fn authenticate(
+        &self,
+        security: &Security,
+        image: Option<&SecurityImage>,
+        message: &[u8],
+    ) -> Result<Step, (ErrorCode, Error)> {
+        if matches!(*self.sasl.borrow(), Sasl::Idle) {
+            return Err((
+                ErrorCode::IllegalSaslState,
+                Error::new("no SASL exchange is in progress"),
+            ));
+        }
+        let mut attempt =
+            Attempt { session: self, security, image, user: None, is_conclusive: true };
+        let error = match attempt.step(self.sasl.replace(Sasl::Failed), message).await {
+            Ok(step) => return Ok(step),
+            Err(error) => error,
+        };
+        self.identity.take();
+        if attempt.is_conclusive {
+            security.audit.login_failed(self, attempt.user.as_deref(), &error.to_string());
+        } else {
+            self.sasl.replace(Sasl::Unavailable);
+        }
+        let delay =
+            Duration::from_millis(security.config.failed_login_delay_ms.unsigned_abs().into());
+        security.world.clock.sleep(delay).await;
+        Err((ErrorCode::SaslAuthenticationFailed, error))
+    }
+}
+
+struct Attempt<'a> {
+    session: &'a Session,
+    security: &'a Security,
+    image: Option<&'a SecurityImage>,
+    /// The name that the client claims.
+    user: Option<String>,
+    /// Whether a failure is the client's fault.
+    is_conclusive: bool,
+}
+
+impl Attempt<'_> {
+    async fn step(&mut self, state: Sasl, message: &[u8]) -> Result<Step, Error> {
+        let (world, listener) = (&self.security.world, &self.session.listener);
+        match state {
+            Sasl::Started(Mechanism::Plain) => {
+                let (user, password) = parse_plain(message)?;
+                let ((verifier, stored), password) =
+                    (self.verifier(Mechanism::Plain, user)?, password.to_owned());
+                let _turn = listener.hashing.acquire().await;
+                blocking(&*world.tasks, Pool::Read, move || verifier.check_password(&password))
+                    .await?;
+                Ok((String::new(), self.complete(user, stored, None)?))
+            }
+            Sasl::Started(mechanism @ Mechanism::Scram(_)) => {
+                let first = ClientFirst::parse(message)?;
+                let (verifier, stored) = self.verifier(mechanism, &first.user)?;
+                let challenge = first.challenge(verifier, &scram::nonce(&*world.dice));
+                let message = challenge.message.clone();
+                self.session.sasl.replace(Sasl::Challenged(Box::new((challenge, stored))));
+                Ok((message, 0))
+            }
+            Sasl::Challenged(pending) => {
+                let (challenge, stored) = *pending;
+                self.user = Some(challenge.first.user.clone());
+                Ok((
+                    challenge.verify(message)?,
+                    self.complete(&challenge.first.user, stored, None)?,
+                ))
+            }
+            Sasl::Started(Mechanism::OAuthBearer) => {
+                let (oauth, token) = (
+                    listener.oauth.as_ref().expect("the mechanism is enabled"),
+                    Token::parse(message)?,
+                );
+                let keys = oauth.keys_for(world, &token).await;
+                self.is_conclusive = keys.is_some();
+                let keys = keys.ok_or_else(|| Error::new("the signing keys are unavailable"))?;
+                let (user, valid_ms) =
+                    oauth.expected.verify(&token, &keys, world.clock.wall_ms())?;
+                self.user = Some(user.clone());
+                Ok((String::new(), self.complete(&user, None, Some(valid_ms))?))
+            }
+            Sasl::Idle | Sasl::Failed | Sasl::Unavailable => {
+                Err(Error::new("an earlier step failed"))
+            }
+        }
+    }
+
+    /// Finds a user's verifier. PLAIN uses the stronger of the stored ones.
+    fn verifier(&mut self, mechanism: Mechanism, user: &str) -> Result<(Verifier, Stored), Error> {
+        let listener = &self.session.listener;
+        self.user = Some(user.to_owned());
+        if let Some(verifier) = listener.static_users.get(&(mechanism, user.to_owned())) {
+            return Ok((verifier.clone(), None));
+        }
+        self.is_conclusive = self.image.is_some();
+        let image = self.image.ok_or_else(|| Error::new("the broker is starting"))?;
+        let hashes = if let Mechanism::Scram(hash) = mechanism {
+            vec![hash]
+        } else {
+            vec![Hash::Sha512, Hash::Sha256]
+        };
+        for &hash in &hashes {
+            let key = (user.into(), hash as i8);
+            if let Some(stored) = image.credentials.get(&key) {
+                let Credential { salt, iterations, stored_key, server_key } =
+                    Credential::clone(stored);
+                let verifier = Verifier {
+                    hash,
+                    salt,
+                    iterations: iterations.unsigned_abs(),
+                    stored_key,
+                    server_key,
+                };
+                return Ok((verifier, Some((key, Arc::clone(stored)))));
+            }
+        }
+        Ok((Verifier::decoy(hashes[0], &listener.decoy_secret, user), None))
+    }
+
+    /// Starts the session of a user whose credentials were verified, and returns its lifetime.
+    fn complete(&self, user: &str, stored: Stored, valid_ms: Option<i64>) -> Result<i64, Error> {
+        let Self { session, security, image, .. } = self;
+        if user.len() > NAME_BYTES_MAX {
+            return Err(Error::new("the user name is too long"));
+        }
+        if session.is_logged_in() && session.identity().user() != user {
+            return Err(Error::new("re-authentication cannot change the user"));
+        }
+        session.credential.replace(stored);
+        // The credential may have changed since the challenge.
+        if image.is_some_and(|image| session.is_revoked(image)) {
+            return Err(invalid_credentials());
+        }
+        let configured = Some(session.listener.settings.config.max_reauth_ms).filter(|ms| *ms > 0);
+        // Java clients convert the lifetime to nanoseconds, which must not overflow.
+        let lifetime_ms =
+            valid_ms.into_iter().chain(configured).min().map(|ms| ms.min(i32::MAX.into()));
+        session.expires_at.set(
+            lifetime_ms
+                .map(|ms| security.world.clock.tick() + Duration::from_millis(ms.unsigned_abs())),
+        );
+        session.set_identity(security.identity(&session.listener, user));
+        session.sasl.replace(Sasl::Idle);
+        session.listener.logins.fetch_add(1, Ordering::Relaxed);
+        Ok(lifetime_ms.unwrap_or(0))
+    }
+}

@@ -1,0 +1,125 @@
+//! The identity of one connection.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::security::{Credential, CredentialKey, SecurityImage};
+use wire::Message;
+use wire::embedded::DefaultPrincipalData;
+
+use super::{Listener, Sasl};
+
+/// The user name of a client on a listener that does not authenticate.
+pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
+
+/// What limits a client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Privilege {
+    /// ACLs apply.
+    Acls,
+    /// A super user, or any client of a broker without an authorizer.
+    Unrestricted,
+    /// A client of `klamm.super.listeners`.
+    SuperListener,
+}
+
+/// The principal types with which a broker forwards each privilege to the controller.
+const FORWARDED_AS: [(Privilege, &str); 3] = [
+    (Privilege::Acls, "User"),
+    (Privilege::Unrestricted, "SuperUser"),
+    (Privilege::SuperListener, "SuperListener"),
+];
+
+#[derive(Clone)]
+pub(crate) struct Identity {
+    /// `User:NAME`.
+    pub(crate) principal: Arc<str>,
+    pub(crate) privilege: Privilege,
+}
+
+impl Identity {
+    pub(crate) fn user(&self) -> &str {
+        &self.principal["User:".len()..]
+    }
+
+    /// The principal of an Envelope, in Kafka's encoding.
+    pub(crate) fn encode(&self) -> Bytes {
+        let kind = FORWARDED_AS.iter().find(|it| it.0 == self.privilege).expect("all are listed").1;
+        let data = DefaultPrincipalData {
+            r#type: kind.into(),
+            name: self.user().into(),
+            ..Default::default()
+        };
+        [&[0, 0], &*data.to_bytes(0).expect("user names are short")].concat().into()
+    }
+
+    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
+        let data =
+            DefaultPrincipalData::decode_exact(bytes.slice_ref(bytes.strip_prefix(&[0, 0])?), 0)
+                .ok()?;
+        let privilege = FORWARDED_AS.iter().find(|it| data.r#type == it.1)?.0;
+        Some(Self { principal: format!("User:{}", data.name).into(), privilege })
+    }
+}
+
+pub(crate) struct Session {
+    pub(crate) listener: Arc<Listener>,
+    pub(crate) address: SocketAddr,
+    pub(crate) sasl: RefCell<Sasl>,
+    /// `None` before the login, and after a failed re-authentication.
+    pub(super) identity: RefCell<Option<Identity>>,
+    /// When the client must have re-authenticated.
+    pub(super) expires_at: Cell<Option<Duration>>,
+    /// The stored credential that the client logged in with.
+    pub(super) credential: RefCell<Option<(CredentialKey, Arc<Credential>)>>,
+}
+
+impl Session {
+    /// A session that has not authenticated.
+    pub(crate) fn new(listener: Arc<Listener>, address: SocketAddr) -> Self {
+        let sasl = RefCell::new(Sasl::Idle);
+        Self {
+            listener,
+            address,
+            sasl,
+            identity: RefCell::default(),
+            expires_at: Cell::default(),
+            credential: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn set_identity(&self, identity: Identity) {
+        self.identity.replace(Some(identity));
+    }
+
+    pub(crate) fn is_logged_in(&self) -> bool {
+        self.identity.borrow().is_some()
+    }
+
+    pub(crate) fn has_expired(&self, now: Duration) -> bool {
+        self.expires_at.get().is_some_and(|at| now > at)
+    }
+
+    pub(crate) fn privilege(&self) -> Privilege {
+        self.identity.borrow().as_ref().map_or(Privilege::Acls, |it| it.privilege)
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        let anonymous = || Identity {
+            principal: format!("User:{ANONYMOUS}").into(),
+            privilege: Privilege::Acls,
+        };
+        self.identity.borrow().clone().unwrap_or_else(anonymous)
+    }
+
+    /// Whether its stored credential was changed or deleted since the login.
+    pub(crate) fn is_revoked(&self, image: &SecurityImage) -> bool {
+        self.credential
+            .borrow()
+            .as_ref()
+            .is_some_and(|(key, used)| image.credentials.get(key) != Some(used))
+    }
+}

@@ -1,0 +1,233 @@
+//! Decides changes of ACLs, SCRAM credentials and quotas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use wire::acl::{Acl, AclFilter, CLUSTER_NAME, PatternType, ResourceType};
+
+use super::features::LEVEL_OF_SECURITY;
+use super::{Controller, Decision, LevelTooLow, Record};
+use crate::security::{
+    Credential, CredentialKey, Entity, QuotaKind, Rate, SecurityRecord, parse_network,
+};
+
+/// The most ACLs, the most credentials and the most quota entities in a cluster.
+const ENTRIES_MAX: usize = 100_000;
+/// The most changes in one request.
+const CHANGES_MAX: usize = 10_000;
+/// The most ACLs that the filters of one deletion may examine, since the controller does nothing else meanwhile.
+const EXAMINED_MAX: usize = 5_000_000;
+/// The longest user name, principal, client id or resource name, in bytes.
+pub const NAME_BYTES_MAX: usize = 1024;
+
+/// Why a change is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SecurityError {
+    /// The cluster cannot store security records yet.
+    #[error(transparent)]
+    LevelTooLow(#[from] LevelTooLow),
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(&'static str),
+    /// A limit was reached.
+    #[error("the limit of {0} {1} was reached")]
+    Limit(usize, &'static str),
+    /// The credential is invalid.
+    #[error("{0}")]
+    Unacceptable(&'static str),
+    /// The mechanism is not SCRAM-SHA-256 or SCRAM-SHA-512.
+    #[error("unknown SCRAM mechanism")]
+    Mechanism,
+    /// A user is named twice.
+    #[error("a request can change a user only once")]
+    Duplicate,
+    /// There is nothing to delete.
+    #[error("the user has no such credential")]
+    NotFound,
+}
+
+/// A credential to set or, with `None`, to delete; or why the request for it is invalid.
+pub type CredentialChange = (CredentialKey, Result<Option<Credential>, SecurityError>);
+/// An entity, and the keys to set or, with `None`, to remove.
+pub type QuotaChange = (Result<Entity, &'static str>, Vec<(String, Option<f64>)>);
+/// One result for each item of a request.
+pub type SecurityResults<T> = Vec<Result<T, SecurityError>>;
+
+const UNKNOWN_CODE: SecurityError =
+    SecurityError::Invalid("invalid resource type, pattern type, operation or permission");
+
+impl Controller<'_> {
+    /// Creates ACLs. `None` stands for one with an invalid code.
+    pub fn create_acls(&self, acls: Vec<Option<Acl>>) -> Decision<SecurityResults<()>> {
+        let existing = &self.image.security().acls;
+        self.each(acls, |acl, records| {
+            let acl = acl.ok_or(UNKNOWN_CODE)?;
+            check_acl(&acl)?;
+            if !existing.contains(&acl) {
+                check_limit(existing.count() + records.len() + 1, ENTRIES_MAX, "ACLs")?;
+                records.push(SecurityRecord::Acl(Arc::new(acl), true));
+            }
+            Ok(())
+        })
+    }
+
+    /// Deletes the ACLs that each filter selects, and returns them.
+    pub fn delete_acls(
+        &self,
+        filters: Vec<Option<AclFilter>>,
+    ) -> Decision<SecurityResults<Vec<Arc<Acl>>>> {
+        let (acls, mut examined) = (&self.image.security().acls, 0);
+        self.each(filters, |filter, records| {
+            let filter = filter.ok_or(UNKNOWN_CODE)?;
+            check_limit(examined, EXAMINED_MAX, "examined ACLs per request")?;
+            let candidates: Vec<&Arc<Acl>> =
+                match (filter.resource_type, filter.pattern_type, &filter.resource_name) {
+                    (Some(kind), Some(pattern), Some(name)) if pattern != PatternType::Match => {
+                        acls.of_pattern(kind, pattern, name)
+                            .into_iter()
+                            .flat_map(|it| it.values().flatten())
+                            .collect()
+                    }
+                    _ => acls.iter().collect(),
+                };
+            examined += candidates.len();
+            let selected: Vec<Arc<Acl>> =
+                candidates.into_iter().filter(|acl| filter.matches(acl)).cloned().collect();
+            check_limit(records.len() + selected.len(), CHANGES_MAX, "changes per request")?;
+            records.extend(selected.iter().map(|acl| SecurityRecord::Acl(Arc::clone(acl), false)));
+            Ok(selected)
+        })
+    }
+
+    /// Sets and deletes credentials.
+    pub fn alter_credentials(
+        &self,
+        changes: Vec<CredentialChange>,
+    ) -> Decision<SecurityResults<()>> {
+        let existing = &self.image.security().credentials;
+        let mut mentions: BTreeMap<Arc<str>, usize> = BTreeMap::new();
+        for ((user, _), _) in changes.iter().take(CHANGES_MAX) {
+            *mentions.entry(Arc::clone(user)).or_default() += 1;
+        }
+        self.each(changes, |(key, credential), records| {
+            if !is_name(&key.0) {
+                return Err(SecurityError::Unacceptable("a user name must have 1 to 1024 bytes"));
+            }
+            if mentions[&key.0] > 1 {
+                return Err(SecurityError::Duplicate);
+            }
+            let credential = credential?.map(Arc::new);
+            match (existing.get(&key), &credential) {
+                (None, None) => return Err(SecurityError::NotFound),
+                (Some(old), Some(new)) if old == new => return Ok(()),
+                (None, Some(_)) => {
+                    check_limit(existing.len() + records.len() + 1, ENTRIES_MAX, "credentials")?;
+                }
+                (Some(_), _) => {}
+            }
+            records.push(SecurityRecord::Credential(key, credential));
+            Ok(())
+        })
+    }
+
+    /// Sets and removes quotas. The changes of one entity are made together or not at all.
+    pub fn alter_quotas(
+        &self,
+        changes: Vec<QuotaChange>,
+        validate_only: bool,
+    ) -> Decision<SecurityResults<()>> {
+        let (existing, mut seen) = (&self.image.security().quotas, BTreeSet::new());
+        let decision = self.each(changes, |(entity, values), records| {
+            let entity = entity.map_err(SecurityError::Invalid)?;
+            require(entity != Entity::default(), "the entity is empty")?;
+            require(
+                entity.components().all(|(_, name)| name.is_none_or(is_name)),
+                "a name must have 1 to 1024 bytes",
+            )?;
+            require(seen.insert(entity.clone()), "the entity is repeated")?;
+            let mut rates = BTreeMap::new();
+            for (key, value) in values {
+                let (kind, rate) = parse_quota(&entity, &key, value)?;
+                require(rates.insert(kind, rate).is_none(), "a quota key is repeated")?;
+            }
+            rates.retain(|kind, rate| existing.get(&entity, *kind) != *rate);
+            if !rates.is_empty() && !existing.entities().contains_key(&entity) {
+                check_limit(existing.entities().len() + seen.len(), ENTRIES_MAX, "quota entities")?;
+            }
+            records.extend(
+                rates
+                    .into_iter()
+                    .map(|(kind, rate)| SecurityRecord::Quota(entity.clone(), kind, rate)),
+            );
+            Ok(())
+        });
+        decision.unless(validate_only)
+    }
+
+    /// Decides the items of a request one by one.
+    fn each<I, T>(
+        &self,
+        items: Vec<I>,
+        mut decide: impl FnMut(I, &mut Vec<SecurityRecord>) -> Result<T, SecurityError>,
+    ) -> Decision<SecurityResults<T>> {
+        let (count, mut records) = (items.len(), Vec::new());
+        let results = items.into_iter().map(|item| {
+            self.needs_level(LEVEL_OF_SECURITY)?;
+            check_limit(count, CHANGES_MAX, "changes per request")?;
+            decide(item, &mut records)
+        });
+        Decision {
+            reply: results.collect(),
+            records: records.into_iter().map(Record::Security).collect(),
+        }
+    }
+}
+
+fn check_acl(acl: &Acl) -> Result<(), SecurityError> {
+    require(is_name(&acl.resource_name), "a resource name must have 1 to 1024 bytes")?;
+    require(
+        acl.resource_type != ResourceType::Cluster || acl.resource_name == CLUSTER_NAME,
+        "the cluster resource is named kafka-cluster",
+    )?;
+    require(
+        is_name(&acl.principal) && acl.principal.contains(':'),
+        "a principal must be User:NAME, with at most 1024 bytes",
+    )?;
+    require(
+        acl.host == "*" || parse_network(&acl.host).is_some(),
+        "a host must be an IP address, a CIDR range or *",
+    )
+}
+
+fn parse_quota(
+    entity: &Entity,
+    key: &str,
+    value: Option<f64>,
+) -> Result<(QuotaKind, Option<Rate>), SecurityError> {
+    let kind = QuotaKind::ALL.into_iter().find(|kind| kind.key() == key).ok_or(SecurityError::Invalid(
+        "the quota must be producer_byte_rate, consumer_byte_rate, request_percentage or connection_creation_rate",
+    ))?;
+    require(
+        kind == QuotaKind::Connection || !entity.is_address(),
+        "an ip entity can only have connection_creation_rate",
+    )?;
+    let Some(value) = value else { return Ok((kind, None)) };
+    let rate = Rate::new(value).ok_or(SecurityError::Invalid("a quota must be greater than 0"))?;
+    require(
+        kind == QuotaKind::Request || value.fract() == 0.0,
+        "this quota must be a whole number",
+    )?;
+    Ok((kind, Some(rate)))
+}
+
+fn is_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+}
+
+fn require(condition: bool, problem: &'static str) -> Result<(), SecurityError> {
+    if condition { Ok(()) } else { Err(SecurityError::Invalid(problem)) }
+}
+
+fn check_limit(count: usize, limit: usize, what: &'static str) -> Result<(), SecurityError> {
+    if count <= limit { Ok(()) } else { Err(SecurityError::Limit(limit, what)) }
+}
