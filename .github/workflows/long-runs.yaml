@@ -33,3 +33,11 @@ jobs:
       - name: Make the cache readable
         if: always()
         run: sudo chown -R "$USER" ~/.cache/klamm ~/.cargo
+  fuzz:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo fmt --manifest-path fuzz/Cargo.toml --check
+      - run: cargo clippy --manifest-path fuzz/Cargo.toml -- -D warnings
+      - run: fuzz/run 900

@@ -101,3 +101,24 @@ fn a_stop_looks_like_a_failure_to_who_was_never_answered() {
     });
     assert_eq!(ends.collect::<Vec<_>>(), [Ok(0), Err(ErrorKind::ConnectionReset)]);
 }
+
+#[test]
+fn running_time_counts_against_the_request_quota() {
+    use wire::alter_client_quotas::request::{EntityData, EntryData, OpData};
+    crate::exchange::with_broker(async |peer| {
+        let entity = vec![EntityData {
+            entity_type: "client-id".into(),
+            entity_name: Some("tester".into()),
+            ..Default::default()
+        }];
+        // A nanosecond per second, which any request exceeds.
+        let ops =
+            vec![OpData { key: "request_percentage".into(), value: 1e-7, ..Default::default() }];
+        peer.ask_newest(wire::AlterClientQuotasRequest {
+            entries: vec![EntryData { entity, ops, ..Default::default() }],
+            ..Default::default()
+        })
+        .await;
+        assert!(peer.ask_newest(wire::MetadataRequest::default()).await.throttle_time_ms > 0);
+    });
+}

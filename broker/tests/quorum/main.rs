@@ -17,6 +17,7 @@ mod handovers;
 mod nearest;
 mod recover;
 mod refusals;
+mod security;
 mod snapshots;
 mod throttles;
 mod tiers;

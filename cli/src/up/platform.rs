@@ -449,6 +449,7 @@ impl Laptop {
             request_timeout: REQUEST_TIMEOUT,
             retry_for: RETRY_FOR,
             only_bootstrap: seats.len() == 1,
+            security: client::ClientSecurity::default(),
         };
         (inside.join(","), client::Admin::new(Cluster::new(self.world.clone(), options)))
     }

@@ -41,7 +41,7 @@ pub struct Validity {
 
 /// Creates a self-signed CA with a new key.
 pub fn create(common_name: &str, validity: Validity) -> Result<Identity, Error> {
-    let key = KeyPair::generate().map_err(Error::new)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(Error::new)?;
     let certificate = ca_params(common_name, validity)?.self_signed(&key).map_err(Error::new)?;
     Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
 }
@@ -64,7 +64,7 @@ pub fn issue(
     if !hosts.is_empty() {
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
     }
-    let key = KeyPair::generate().map_err(Error::new)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(Error::new)?;
     let certificate = params.signed_by(&key, &issuer).map_err(Error::new)?;
     if decode(certificate.der())?.tbs_certificate().issuer()
         != ca_certificate.tbs_certificate().subject()

@@ -12,6 +12,7 @@ pub mod captured;
 pub mod mutate;
 pub mod record;
 pub mod samples;
+pub mod security_samples;
 pub mod send;
 
 use anyhow::{Context, Result};
@@ -19,8 +20,11 @@ use bytes::Bytes;
 use wire::frame::{Head, LENGTH_BYTES};
 use wire::{ApiKey, Reader};
 
+/// Decodes a response frame of a version into its `Debug` form.
+pub type ShowResponse = fn(Bytes, i16) -> Result<String>;
+
 /// A valid request as it goes over a socket, length prefix included.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Frame {
     /// Who wrote it.
     pub author: String,
@@ -32,6 +36,8 @@ pub struct Frame {
     pub bytes: Vec<u8>,
     /// Where its body begins.
     pub body: usize,
+    /// Decodes its response. Captured frames have none.
+    pub show_response: Option<ShowResponse>,
 }
 
 impl Frame {
@@ -44,6 +50,6 @@ impl Frame {
         let mut reader = Reader::new(Bytes::copy_from_slice(content));
         let Head { key, version, .. } = Head::decode(&mut reader)?;
         let body = bytes.len() - reader.remaining();
-        Ok(Self { author: author.to_owned(), key, version, bytes, body })
+        Ok(Self { author: author.to_owned(), key, version, bytes, body, show_response: None })
     }
 }

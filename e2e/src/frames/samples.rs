@@ -36,13 +36,20 @@ pub fn all(id: Uuid) -> Result<Vec<Frame>> {
 }
 
 /// One frame per version that is served.
-fn add<R: Request>(frames: &mut Vec<Frame>, sample: impl Fn(i16) -> R) -> Result<()> {
+pub(super) fn add<R: Request<Response: std::fmt::Debug>>(
+    frames: &mut Vec<Frame>,
+    sample: impl Fn(i16) -> R,
+) -> Result<()> {
     let client = Str::from_static("sample");
     for version in R::API_KEY.versions() {
         let number = i32::try_from(frames.len())?;
         let encoded = frame::request(&sample(version), version, number, Some(&client));
         let encoded = encoded.with_context(|| format!("{} v{version}", R::NAME))?;
-        frames.push(Frame::new(AUTHOR, encoded.into_bytes().to_vec())?);
+        let mut sample = Frame::new(AUTHOR, encoded.into_bytes().to_vec())?;
+        sample.show_response = Some(|bytes, version| {
+            Ok(format!("{:?}", frame::decode_response::<R::Response>(bytes, version)?.1))
+        });
+        frames.push(sample);
     }
     Ok(())
 }
@@ -109,7 +116,7 @@ fn cluster(frames: &mut Vec<Frame>, id: Uuid) -> Result<()> {
     add(frames, |v| UpdateFeaturesRequest {
         feature_updates: vec![update_features::request::FeatureUpdateKey {
             feature: text("klamm.metadata.version"),
-            max_version_level: 3,
+            max_version_level: 4,
             allow_downgrade: false,
             upgrade_type: 1,
             ..Default::default()
@@ -574,17 +581,7 @@ fn administration(frames: &mut Vec<Frame>) -> Result<()> {
     use alter_replica_log_dirs::request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
     use describe_topic_partitions::request::{Cursor, TopicRequest};
 
-    add(frames, |_| DescribeAclsRequest::default())?;
-    add(frames, |_| CreateAclsRequest {
-        creations: vec![create_acls::request::AclCreation {
-            resource_name: text(TOPIC),
-            principal: text("User:inventory-service"),
-            host: text("*"),
-            ..Default::default()
-        }],
-        ..Default::default()
-    })?;
-    add(frames, |_| DeleteAclsRequest { filters: vec![Default::default()], ..Default::default() })?;
+    super::security_samples::public(frames)?;
     add(frames, |_| DescribeClientQuotasRequest {
         components: vec![describe_client_quotas::request::ComponentData {
             entity_type: text("client-id"),

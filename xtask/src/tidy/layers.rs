@@ -38,6 +38,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("sim", &["broker", "client", "engine", "storage", "wire", "config", "world"]),
     ("model", &["engine", "config", "wire"]),
+    ("fuzz", &["auth", "wire"]),
     ("wire-oracle", &["wire"]),
     ("e2e", &["auth", "client", "crds", "wire", "world", "storage", "engine", "config"]),
     ("bench", &["wire", "e2e"]),

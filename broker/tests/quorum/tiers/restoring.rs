@@ -288,3 +288,35 @@ fn a_store_that_rejects_every_etag_is_taken_over_on_confirmation() {
         has_all(cluster, 0, 100).await;
     });
 }
+
+#[test]
+fn a_restore_brings_back_acls_but_no_credentials_and_never_comes_up_open() {
+    use client::admin::{AclFilter, Operation, ResourceType};
+
+    use crate::security::{AUTHORIZER, allow, set_password};
+    run_with(551, &[&SETTINGS[..], &AUTHORIZER].concat(), async |cluster| {
+        cluster.settle().await;
+        let admin = create(cluster, 3, &[SOON]).await;
+        let acl = allow(cluster, Operation::Read, ResourceType::Topic, TOPIC).await;
+        set_password(cluster, "app", auth::sasl::scram::Hash::Sha512, "secret").await;
+        cluster.simulation.sleep(Duration::from_secs(70)).await;
+        let states = take_states(cluster).await;
+        assert!(states.iter().all(|(_, bytes)| !String::from_utf8_lossy(bytes).contains("canary")));
+        put(cluster, &states).await;
+        cluster.set("klamm.tier.restore", "true");
+        for is_secured in [false, true] {
+            lose_all_disks(cluster);
+            for (key, value) in AUTHORIZER {
+                match is_secured {
+                    true => cluster.set(key, value),
+                    false => cluster.unset(key),
+                }
+            }
+            NODES.into_iter().for_each(|id| cluster.start(id));
+            cluster.settle().await;
+            cluster.simulation.sleep(RESTORED).await;
+            assert_eq!(cluster.topics(1).await.is_empty(), !is_secured);
+        }
+        assert_eq!(admin.describe_acls(&AclFilter::default()).await.unwrap(), [acl]);
+    });
+}

@@ -1,0 +1,146 @@
+//! PLAIN, SCRAM, re-authentication and the limits before a login.
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::*;
+use crate::cluster::run_with;
+
+#[test]
+fn only_the_right_password_logs_in_and_changing_it_closes_connections() {
+    run_with(501, &SASL, async |cluster| {
+        cluster.settle().await;
+        for (mechanism, hash) in [
+            ("SCRAM-SHA-256", Hash::Sha256),
+            ("SCRAM-SHA-512", Hash::Sha512),
+            ("PLAIN", Hash::Sha256),
+        ] {
+            let user = |name, secret| password(cluster, mechanism, name, secret);
+            set_password(cluster, "app", hash, "öld").await;
+            let wrong = rejection(cluster, &user("app", "wrong")).await;
+            assert!(wrong.contains("invalid username or password"), "{wrong}");
+            assert_eq!(rejection(cluster, &user("unknown", "öld")).await, wrong);
+            let old = connect(cluster, 2, &user("app", "öld")).await.unwrap();
+            set_password(cluster, "app", hash, "öld").await;
+            set_password(cluster, "other", hash, mechanism).await;
+            assert!(visible(&old).await.is_some());
+            set_password(cluster, "app", hash, "new").await;
+            assert!(old.is_closed());
+            let new = connect(cluster, 3, &user("app", "new")).await.unwrap();
+            assert!(Admin::new(cluster.clients()).delete_credential("app", hash).await.unwrap());
+            pause(cluster, 1).await;
+            assert!(new.is_closed());
+        }
+    });
+}
+
+#[test]
+fn a_restarting_broker_never_reports_a_valid_password_as_wrong() {
+    let settings =
+        [&SASL[..], &[("metadata.log.max.record.bytes.between.snapshots", "1")]].concat();
+    run_with(502, &settings, async |cluster| {
+        cluster.settle().await;
+        cluster.kill(1);
+        cluster.settle().await;
+        app(cluster, 2).await;
+        cluster.kill(2);
+        cluster.kill(3);
+        cluster.start(1);
+        pause(cluster, 1).await;
+        let valid = password(cluster, "SCRAM-SHA-256", "app", "secret");
+        assert!(matches!(
+            connect(cluster, 1, &valid).await,
+            Err(client::Error::Disconnected { .. })
+        ));
+        cluster.start(2);
+        cluster.start(3);
+        cluster.settle().await;
+        connect(cluster, 1, &valid).await.unwrap();
+    });
+}
+
+#[test]
+fn a_session_ends_unless_the_same_user_re_authenticates() {
+    let more = [
+        ("connections.max.reauth.ms", "3000"),
+        ("sasl.jaas.config", "PlainLoginModule required user_a=x user_b=y;"),
+    ];
+    run_with(503, &[&SASL[..], &more].concat(), async |cluster| {
+        cluster.settle().await;
+        let user = password(cluster, "PLAIN", "a", "x");
+        let (renewed, expired) =
+            (connect(cluster, 1, &user).await.unwrap(), connect(cluster, 1, &user).await.unwrap());
+        pause(cluster, 4).await;
+        assert_eq!(log_in(&renewed, "PLAIN", "\0a\0x").await.unwrap().session_lifetime_ms, 3000);
+        assert_eq!((visible(&renewed).await, visible(&expired).await), (Some(vec![]), None));
+        assert_eq!(log_in(&renewed, "PLAIN", "\0b\0y").await.unwrap().error_code, 58);
+        assert_eq!(visible(&renewed).await, None);
+    });
+}
+
+#[test]
+fn a_connection_gets_64_kib_and_ten_seconds_to_log_in() {
+    run_with(504, &SASL, async |cluster| {
+        cluster.settle().await;
+        for (announced, seconds) in [(65_537, 0), (65_536, 10)] {
+            let began = cluster.simulation.elapsed();
+            let mut stream = cluster
+                .client
+                .net
+                .connect(&cluster.host(1).address().to_string(), PORT)
+                .await
+                .unwrap();
+            stream.write_u32(announced).await.unwrap();
+            assert!(stream.read_u8().await.is_err());
+            assert_eq!((cluster.simulation.elapsed() - began).as_secs(), seconds);
+        }
+    });
+}
+
+#[test]
+fn bare_messages_follow_version_0_of_the_handshake() {
+    run_with(505, &SASL, async |cluster| {
+        cluster.settle().await;
+        app(cluster, 1).await;
+        for (message, is_accepted) in
+            [(b"\0\0\0\x0b\0app\0secret", true), (b"\0\0\0\x0b\0app\0sacred", false)]
+        {
+            let mut stream = cluster
+                .client
+                .net
+                .connect(&cluster.host(1).address().to_string(), PORT)
+                .await
+                .unwrap();
+            let handshake =
+                SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+            stream
+                .write_all(&wire::frame::request(&handshake, 0, 1, None).unwrap().into_bytes())
+                .await
+                .unwrap();
+            let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
+            stream.read_exact(&mut response).await.unwrap();
+            stream.write_all(message).await.unwrap();
+            assert_eq!(stream.read_u32().await.ok(), is_accepted.then_some(0));
+        }
+    });
+}
+
+#[test]
+fn brokers_form_a_quorum_over_sasl_only_as_super_users() {
+    let settings = [
+        ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512"),
+        (
+            "listener.name.plaintext.scram-sha-512.sasl.jaas.config",
+            "ScramLoginModule required username=b password=p;",
+        ),
+        AUTHORIZER[0],
+    ];
+    run_with(506, &settings, async |cluster| {
+        pause(cluster, 1).await;
+        assert!(cluster.start_failure(1).unwrap().contains("User:b, which must be in super.users"));
+        cluster.set("super.users", "User:b");
+        NODES.into_iter().for_each(|id| cluster.start(id));
+        cluster.settle().await;
+    });
+}

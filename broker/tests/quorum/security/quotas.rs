@@ -1,0 +1,70 @@
+//! Quotas, in simulated time, against clients that ignore throttle times.
+
+use client::admin::QuotaEntity;
+use futures_util::future::join_all;
+
+use super::*;
+use crate::cluster::run_with;
+
+async fn set_default(cluster: &Cluster, kind: &str, key: &str, rate: Option<f64>) {
+    Admin::new(cluster.clients())
+        .alter_quotas(&[(kind.into(), None)].into(), &[(key, rate)])
+        .await
+        .unwrap();
+    pause(cluster, 1).await;
+}
+
+#[test]
+fn connections_on_all_shards_share_a_quota_and_replication_is_exempt() {
+    run_with(541, &[&SASL[..3], &[("klamm.shards", "2")]].concat(), async |cluster| {
+        cluster.settle().await;
+        crate::topics::create_on(cluster, 1, "orders", &NODES).await;
+        let connections = [app(cluster, 1).await, app(cluster, 1).await];
+        set_default(cluster, "user", "producer_byte_rate", Some(10_000.0)).await;
+        set_default(cluster, "client-id", "consumer_byte_rate", Some(1000.0)).await;
+        let (began, request) = (cluster.simulation.elapsed(), produce_request("orders", 900));
+        let sent =
+            join_all((0..120).map(|n| connections[n % 2].ask_at(&request, 12, TIMEOUT))).await;
+        // 120 kB, less a burst of one second.
+        assert!((10..12).contains(&(cluster.simulation.elapsed() - began).as_secs()));
+        assert!(sent[100].as_ref().unwrap().throttle_time_ms > 0);
+        assert!(
+            sent.into_iter()
+                .all(|it| it.unwrap().responses[0].partition_responses[0].error_code == 0)
+        );
+        let began = cluster.simulation.elapsed();
+        for _ in 0..12 {
+            connections[0].ask_at(&fetch_request("orders"), 12, TIMEOUT).await.unwrap();
+        }
+        assert!((9..11).contains(&(cluster.simulation.elapsed() - began).as_secs()));
+        set_default(cluster, "client-id", "consumer_byte_rate", None).await;
+        assert_eq!(
+            connections[0]
+                .ask_at(&fetch_request("orders"), 12, TIMEOUT)
+                .await
+                .unwrap()
+                .throttle_time_ms,
+            0
+        );
+        assert_eq!(
+            Admin::new(cluster.clients()).describe_quotas(&QuotaEntity::new()).await.unwrap().len(),
+            1
+        );
+    });
+}
+
+#[test]
+fn new_connections_are_limited_by_address_and_by_user() {
+    run_with(542, &SASL, async |cluster| {
+        cluster.settle().await;
+        app(cluster, 1).await;
+        let user = password(cluster, "PLAIN", "app", "secret");
+        let attempt = async |_| visible(&connect(cluster, 1, &user).await.ok()?).await;
+        for (kind, accepted, seconds) in [("user", 10, 4.0), ("ip", 4, 1.0)] {
+            set_default(cluster, kind, "connection_creation_rate", Some(2.0)).await;
+            let began = cluster.simulation.elapsed();
+            assert_eq!(join_all((0..10).map(&attempt)).await.iter().flatten().count(), accepted);
+            assert_eq!((cluster.simulation.elapsed() - began).as_secs_f64().round(), seconds);
+        }
+    });
+}
