@@ -2,6 +2,7 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::commands::access;
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::{commands, up};
@@ -44,6 +45,15 @@ pub(crate) enum Command {
     Group(commands::group::GroupArgs),
     /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
+    /// List, create and delete users, and change their passwords
+    User(access::user::UserArgs),
+    /// List, add and delete ACLs
+    Acl(access::acl::AclArgs),
+    /// List, set and delete quotas
+    Quota(access::quota::QuotaArgs),
+    /// Save, list and delete connection profiles
+    #[command(subcommand)]
+    Profile(access::profile::ProfileCommand),
     /// Produce records, one per input line
     Produce(commands::produce::ProduceArgs),
     /// Consume records and print them
@@ -82,6 +92,10 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Topic(args) => commands::topic::run(&args),
         Command::Group(args) => commands::group::run(&args),
         Command::Tier(args) => commands::tier::run(&args),
+        Command::User(args) => access::user::run(&args),
+        Command::Acl(args) => access::acl::run(&args),
+        Command::Quota(args) => access::quota::run(&args),
+        Command::Profile(command) => access::profile::run(&command),
         Command::Produce(args) => commands::produce::run(&args),
         Command::Consume(args) => commands::consume::run(&args),
         Command::Get(args) => commands::get::run(&args),
@@ -137,6 +151,13 @@ mod tests {
     fn document(command: &mut clap::Command, text: &mut String) {
         let name = command.get_bin_name().unwrap_or("klamm").to_owned();
         let help = command.clone().term_width(100).render_help().to_string();
+        // The security flags are the same everywhere, so they are listed once.
+        let heading = format!("{}:", crate::security::HEADING);
+        let see = format!("{heading} as for `klamm profile save`");
+        let is_repeated =
+            |section: &str| section.starts_with(&heading) && name != "klamm profile save";
+        let sections = help.split("\n\n").map(|it| if is_repeated(it) { &see } else { it });
+        let help = sections.collect::<Vec<_>>().join("\n\n");
         let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
         text.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", lines.join("\n").trim_end()));
         for sub in command

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `commands/` | one file or folder per subcommand |
 //! | `facts/` | what is known of a cluster, for those who show and judge it |
+//! | `security/` | TLS and SASL settings from flags, profiles and properties files |
 //! | `up/` | `klamm up`: the laptop's platform under the operator's planners |
 //! | `kubectl/` | `kubectl klamm`: the same binary under another name |
 //!
@@ -26,6 +27,7 @@ mod options;
 mod otlp;
 mod output;
 mod screen;
+mod security;
 mod session;
 mod shell;
 mod status_file;

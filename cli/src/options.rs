@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+
+use crate::security::SecurityArgs;
+
 /// How the brokers are reached.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Connect {
@@ -23,10 +28,55 @@ pub(crate) struct Connect {
     /// How long to wait for a response, and how long to retry [default: 10s; produce retries for 2m]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
+
+    #[command(flatten)]
+    pub(crate) bootstrap_source: BootstrapSource,
+
+    #[command(flatten)]
+    pub(crate) security: Box<SecurityArgs>,
+}
+
+impl Connect {
+    /// Connects to `bootstrap` in plaintext.
+    pub(crate) fn to(bootstrap: Vec<String>) -> Self {
+        Self {
+            bootstrap,
+            timeout: None,
+            bootstrap_source: BootstrapSource { is_flag: true },
+            security: Box::default(),
+        }
+    }
+}
+
+/// Where `--bootstrap` came from. Only the flag overrides a profile, so that a forgotten `KLAMM_BOOTSTRAP` cannot
+/// send the profile's credentials to another cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct BootstrapSource {
+    pub(crate) is_flag: bool,
+}
+
+impl clap::FromArgMatches for BootstrapSource {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self { is_flag: matches.value_source("bootstrap") == Some(ValueSource::CommandLine) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|source| *self = source)
+    }
+}
+
+impl clap::Args for BootstrapSource {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }
 
 /// Adds port 9092 to an address that has no port.
-fn with_default_port(address: &str) -> Result<String, std::convert::Infallible> {
+pub(crate) fn with_default_port(address: &str) -> Result<String, std::convert::Infallible> {
     let address = address.trim();
     let lacks_port = address.ends_with(']') || !(address.is_empty() || address.contains(':'));
     Ok(if lacks_port { format!("{address}:9092") } else { address.to_owned() })

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::options::Connect;
 #[cfg(feature = "otlp")]
 use crate::otlp::export;
-use crate::output;
+use crate::{output, security};
 
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,36 +99,48 @@ async fn try_bucket(bucket: Arc<dyn Bucket>, dice: Arc<dyn Dice>) {
 }
 
 /// The cluster that the command line names.
-pub(crate) fn cluster(connect: &Connect) -> Cluster {
+pub(crate) fn cluster(connect: &Connect) -> Result<Cluster, Failure> {
     let reported = RefCell::new(BTreeSet::new());
-    Cluster::new(world(), options(connect)).on_retry(move |error| {
+    Ok(Cluster::new(world(), options(connect)?).on_retry(move |error| {
         // Once per error code: thousands of partitions may fail for the same reason.
         if reported.borrow_mut().insert(error.code().map(wire::ErrorCode::number)) {
             output::warning(format_args!("retrying: {error}"));
         }
-    })
+    }))
 }
 
 /// As [`cluster`], to administer it.
-pub(crate) fn admin(connect: &Connect) -> Admin {
-    Admin::new(cluster(connect))
+pub(crate) fn admin(connect: &Connect) -> Result<Admin, Failure> {
+    cluster(connect).map(Admin::new)
 }
 
 /// As [`admin`], to look at a cluster that may be unwell: what is not answered soon is passed over.
-pub(crate) fn observer(connect: &Connect) -> Admin {
+pub(crate) fn observer(connect: &Connect) -> Result<Admin, Failure> {
     let retry_for = connect.timeout.unwrap_or(TIMEOUT).min(OBSERVE_FOR);
-    Admin::new(Cluster::new(world(), ClusterOptions { retry_for, ..options(connect) }))
+    Ok(Admin::new(Cluster::new(world(), ClusterOptions { retry_for, ..options(connect)? })))
 }
 
-fn options(connect: &Connect) -> ClusterOptions {
-    ClusterOptions {
-        bootstrap: connect.bootstrap.clone(),
-        client_id: "klamm".to_owned(),
+/// Reads the connection settings. This may ask for a password, so a command calls it once.
+pub(crate) fn options(connect: &Connect) -> Result<ClusterOptions, Failure> {
+    let properties = properties(connect)?;
+    let servers = properties[security::BOOTSTRAP].split(',');
+    Ok(ClusterOptions {
+        bootstrap: servers.flat_map(crate::options::with_default_port).collect(),
+        client_id: properties.get(security::CLIENT_ID).map_or("klamm", |id| id.trim()).to_owned(),
         request_timeout: connect.timeout.unwrap_or(TIMEOUT),
         retry_for: connect.timeout.unwrap_or(TIMEOUT),
         only_bootstrap: false,
-        security: client::ClientSecurity::default(),
+        security: security::load(properties, &world())?,
+    })
+}
+
+/// The connection settings as client properties, including the bootstrap servers.
+pub(crate) fn properties(connect: &Connect) -> Result<config::Properties, Failure> {
+    let mut properties = connect.security.properties()?;
+    if connect.bootstrap_source.is_flag || !properties.contains_key(security::BOOTSTRAP) {
+        properties.insert(security::BOOTSTRAP.to_owned(), connect.bootstrap.join(","));
     }
+    Ok(properties)
 }
 
 /// Completes when the person, or the system, wants us to stop: Ctrl-C or SIGTERM.

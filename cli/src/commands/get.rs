@@ -159,7 +159,7 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
 
 fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let cluster = admin.describe_cluster().await?;
         let is_wanted = |name: &str| args.name.as_deref().is_none_or(|wanted| wanted == name);
         let mut topics = Vec::new();

@@ -1,5 +1,6 @@
 //! The subcommands.
 
+pub(crate) mod access;
 pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod completions;

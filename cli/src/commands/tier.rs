@@ -85,14 +85,16 @@ pub(crate) fn run(args: &TierArgs) -> Result<(), Failure> {
     session::run(async {
         match &args.command {
             TierCommand::Status(args) => {
-                let status = status(&session::admin(&args.connect), &args.topics).await?;
+                let status = status(&session::admin(&args.connect)?, &args.topics).await?;
                 match args.output {
                     Format::Json => output::json(&status),
                     Format::Text => print(&status),
                 }
             }
-            TierCommand::Verify(args) => verify(&session::admin(&args.connect), &args.topics).await,
-            TierCommand::Gc(args) => gc(&session::admin(&args.connect)).await,
+            TierCommand::Verify(args) => {
+                verify(&session::admin(&args.connect)?, &args.topics).await
+            }
+            TierCommand::Gc(args) => gc(&session::admin(&args.connect)?).await,
         }
     })
 }

@@ -40,14 +40,31 @@ impl Page {
             .extend(self.flagged("klamm_stray_logs").filter_map(|it| label(it, "directory")));
         broker.open_files = self.gauge("klamm_process_open_fds");
         broker.open_files_max = self.gauge("klamm_process_max_fds");
+        let listener = |labels| label(labels, "listener");
+        let open = self.samples("klamm_listener_authenticated").filter(|(_, value)| *value == 0.0);
+        broker.unauthenticated_listeners =
+            open.filter_map(|(labels, _)| listener(labels)).collect();
+        broker.failed_reloads =
+            self.flagged("klamm_security_reload_failed").filter_map(listener).collect();
+        broker.certificates = self
+            .samples("klamm_certificate_expiry_timestamp_seconds")
+            .filter_map(|(labels, seconds)| {
+                Some((listener(labels)?, label(labels, "kind")?, (seconds * 1000.0) as i64))
+            })
+            .collect();
     }
 
     /// The labels of each sample of `metric` that is not 0.
     fn flagged<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a str> {
+        self.samples(metric).filter(|(_, value)| *value != 0.0).map(|(labels, _)| labels)
+    }
+
+    /// The labels and value of each sample of `metric`.
+    fn samples<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         self.text.lines().filter_map(move |line| {
             let (labels, value) =
                 line.strip_prefix(metric)?.strip_prefix('{')?.rsplit_once("} ")?;
-            (value != "0").then_some(labels)
+            Some((labels, value.parse().ok()?))
         })
     }
 
@@ -142,12 +159,14 @@ pub(crate) async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, Str
 
 /// How a broker at `address` that serves metrics on `listener` is reached, if others than itself may ask.
 fn way(address: &str, listener: &str) -> Option<(String, u16)> {
-    let is_loopback = |host: &str| {
-        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-    };
     let (host, _) = split_address(address).ok()?;
     let (bound, port) = split_address(listener).ok()?;
     (!is_loopback(bound) || is_loopback(host)).then(|| (host.to_owned(), port))
+}
+
+/// Whether only the same machine can reach `host`.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

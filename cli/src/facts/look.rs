@@ -29,7 +29,7 @@ impl LookArgs {
 
     /// What brokers tell by the Kafka protocol.
     pub(crate) fn at_brokers(&self) -> Result<Facts, Failure> {
-        session::run(async { Ok(gather(&session::observer(&self.connect), self.watch).await?) })
+        session::run(async { Ok(gather(&session::observer(&self.connect)?, self.watch).await?) })
     }
 
     /// All that can be known on this machine: what brokers tell, their metrics, and what is declared here.

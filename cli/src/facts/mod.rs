@@ -112,6 +112,12 @@ pub(crate) struct BrokerFacts {
     pub(crate) open_files: Option<u64>,
     /// The limit of open file descriptors.
     pub(crate) open_files_max: Option<u64>,
+    /// Listeners that accept clients without authenticating them.
+    pub(crate) unauthenticated_listeners: BTreeSet<String>,
+    /// Listeners whose changed certificate or key files cannot be loaded.
+    pub(crate) failed_reloads: BTreeSet<String>,
+    /// The listener, kind (`leaf` or `ca`) and expiry of each certificate, in milliseconds since the Unix epoch.
+    pub(crate) certificates: Vec<(String, String, i64)>,
 }
 
 /// What a broker stores.

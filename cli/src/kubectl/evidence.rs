@@ -26,7 +26,7 @@ pub(super) struct Evidence {
 
 /// `kubectl klamm doctor`.
 pub(super) fn examine(kubectl: &Kubectl, of: &Value, args: &ExamineArgs) -> Result<(), Failure> {
-    doctor::tell(&gather(kubectl, of, &args.look).facts, args.output)
+    doctor::tell(&gather(kubectl, of, &args.look).facts, args.output, &args.ignore)
 }
 
 /// Finds out what there is to know about a Cluster.

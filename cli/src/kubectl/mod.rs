@@ -18,7 +18,7 @@
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::commands::{cluster, consume, doctor, group, produce, tier, top, topic};
+use crate::commands::{access, cluster, consume, doctor, group, produce, tier, top, topic};
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::options::Wait;
@@ -94,6 +94,12 @@ enum Command {
     Group(group::GroupArgs),
     /// Inspect and maintain tiered storage
     Tier(tier::TierArgs),
+    /// List, create and delete users, and change their passwords
+    User(access::user::UserArgs),
+    /// List, add and delete ACLs
+    Acl(access::acl::AclArgs),
+    /// List, set and delete quotas
+    Quota(access::quota::QuotaArgs),
     /// Restart brokers safely, one at a time
     Restart(restart::RestartArgs),
     /// Move leadership and replicas off a broker
@@ -126,6 +132,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         )
         .hint("use `kubectl klamm restart`, `fence` or `unfence`"));
     }
+    target::refuse_security(&matches)?;
     logging::start(LogFormat::Text, "error")?;
     let kubectl = Kubectl::new(args.namespace, args.context, args.kubeconfig);
     let cluster = kubectl.cluster(args.cluster.as_deref())?;
@@ -153,6 +160,9 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Cluster(args) => forwarded(&|| cluster::run(&args)),
         Command::Topic(args) => forwarded(&|| topic::run(&args)),
         Command::Group(args) => forwarded(&|| group::run(&args)),
+        Command::User(args) => forwarded(&|| access::user::run(&args)),
+        Command::Acl(args) => forwarded(&|| access::acl::run(&args)),
+        Command::Quota(args) => forwarded(&|| access::quota::run(&args)),
         Command::Tier(args) => forwarded(&|| tier::run(&args)),
     }
 }
@@ -173,6 +183,20 @@ mod tests {
         for line in ["top topics", "doctor -o json", "report --operator-namespace x --to y"] {
             let words = std::iter::once("kubectl-klamm").chain(line.split(' '));
             assert!(Args::try_parse_from(words).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn connection_security_flags_are_refused() {
+        for flag in ["--profile=prod", "--command-config=a", "--sasl-user=a", "--tls"] {
+            let error = super::target::refuse_security(&Args::command().get_matches_from([
+                "kubectl-klamm",
+                "acl",
+                "list",
+                flag,
+            ]))
+            .unwrap_err();
+            assert!(error.to_string().contains("port forward"), "{error}");
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &ReplaceArgs) -> Res
     }
     let ways = forward::open(kubectl, cluster)?;
     // The broker with this disk may be the very one that does not answer.
-    let connect = Connect { bootstrap: forward::addresses(&ways), timeout: None };
+    let connect = Connect::to(forward::addresses(&ways));
     let before = session::run(check(&connect, args))?;
     if before.is_some() {
         session::run(take_lease(&connect, id))?;
@@ -84,7 +84,7 @@ async fn check(connect: &Connect, args: &ReplaceArgs) -> Result<Option<BrokerSta
     let found = standing(connect, args.broker).await?;
     // Who never registered has nothing that anybody counts on.
     if found.is_some() {
-        let verdict = session::admin(connect).restart_check(&[args.broker]).await?;
+        let verdict = session::admin(connect)?.restart_check(&[args.broker]).await?;
         may_lose_disk(args.broker, args.accept_data_loss, &verdict)?;
     }
     Ok(found)
@@ -115,12 +115,12 @@ fn may_lose_disk(id: i32, is_accepted: bool, verdict: &RestartVerdict) -> Result
 }
 
 async fn standing(connect: &Connect, id: i32) -> Result<Option<BrokerStanding>, Failure> {
-    let brokers = session::admin(connect).describe_brokers().await?;
+    let brokers = session::admin(connect)?.describe_brokers().await?;
     Ok(brokers.into_iter().find(|broker| broker.id == id))
 }
 
 async fn take_lease(connect: &Connect, id: i32) -> Result<(), Failure> {
-    let taken = session::admin(connect).acquire_lease(id, &format!("broker-{id}"), LEASE).await;
+    let taken = session::admin(connect)?.acquire_lease(id, &format!("broker-{id}"), LEASE).await;
     taken.map(drop).map_err(|error| {
         Failure::from(error).or_hint("nothing was changed; try again once all brokers are in sync")
     })

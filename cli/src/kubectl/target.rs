@@ -1,22 +1,25 @@
 //! Keeps the commands that the plugin shares with `klamm` on the selected Cluster.
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Command};
+use clap::{ArgMatches, Args, Command};
 use serde_json::Value;
 
 use super::forward;
 use super::program::{name_of, text};
 use crate::failure::Failure;
 use crate::options::Connect;
+use crate::security::{self, SecurityArgs};
 use crate::session;
 
 const BOOTSTRAP: &str = "bootstrap";
 
-/// Adapts a command of `klamm` to the plugin: `KLAMM_BOOTSTRAP` is not read, and `-n` is the namespace.
+/// Adapts a command of `klamm` to the plugin: no variable is read, and `-n` and `--cluster` select the Cluster.
 pub(super) fn adapt(command: Command) -> Command {
     command.mut_subcommands(adapt).mut_args(|arg| match arg.get_id().as_str() {
         BOOTSTRAP => arg.env(None),
         "count" => arg.short_alias(None),
+        "cluster_resource" => arg.alias(None),
+        _ if arg.get_help_heading() == Some(security::HEADING) => arg.env(None).hide(true),
         _ => arg,
     })
 }
@@ -32,8 +35,8 @@ pub(super) fn check_bootstrap(matches: &ArgMatches, cluster: &Value) -> Result<(
     if others.is_empty() || matches.value_source(BOOTSTRAP) != Some(ValueSource::CommandLine) {
         return Ok(());
     }
-    let connect = Connect { bootstrap: others, timeout: None };
-    let found = session::run(async { Ok(session::admin(&connect).topics(Some(&[])).await?) })?;
+    let connect = Connect::to(others);
+    let found = session::run(async { Ok(session::admin(&connect)?.topics(Some(&[])).await?) })?;
     let (found, expected) =
         (found.cluster_id.unwrap_or_default(), text(&cluster["status"]["clusterId"]));
     if found == expected {
@@ -44,4 +47,21 @@ pub(super) fn check_bootstrap(matches: &ArgMatches, cluster: &Value) -> Result<(
         "--bootstrap leads to cluster id {found:?}, but Cluster {name} has id {expected:?}"
     ))
     .hint("omit --bootstrap, or use `klamm` to work on that cluster"))
+}
+
+/// Refuses TLS, SASL and profile flags, which could lead to a different cluster.
+pub(super) fn refuse_security(matches: &ArgMatches) -> Result<(), Failure> {
+    let flags = SecurityArgs::augment_args(Command::new(""));
+    let mut given = matches
+        .ids()
+        .filter(|id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine));
+    if let Some(flag) =
+        given.find_map(|id| flags.get_arguments().find(|it| it.get_id() == id)?.get_long())
+    {
+        return Err(Failure::usage(format!(
+            "--{flag} does not apply: the plugin connects through a port forward"
+        ))
+        .hint("use `klamm` to connect to a listener"));
+    }
+    matches.subcommand().map_or(Ok(()), |(_, subcommand)| refuse_security(subcommand))
 }

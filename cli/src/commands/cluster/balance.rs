@@ -96,7 +96,7 @@ impl From<BalancePlan> for Plan {
 
 pub(super) fn run(args: &BalanceArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         if args.stop {
             admin.balance(false).await?;
             return output::line("balancing stopped; moves in progress will finish");

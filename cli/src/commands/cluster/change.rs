@@ -56,7 +56,7 @@ pub(super) fn drain(args: &DrainArgs) -> Result<(), Failure> {
     let id = args.broker;
     let mode = if args.leadership { DrainMode::Leadership } else { DrainMode::All };
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         admin.drain_broker(id, mode).await.map_err(unknown)?;
         if !args.wait.is_wanted {
             return output::line(format_args!("draining broker {id}"));
@@ -110,7 +110,7 @@ async fn standing(admin: &Admin, id: i32) -> Result<BrokerStanding, Failure> {
 
 pub(super) fn undrain(args: &BrokerArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         admin.drain_broker(args.broker, DrainMode::Nothing).await.map_err(unknown)?;
         output::line(format_args!("broker {} is no longer draining", args.broker))
     })
@@ -118,7 +118,7 @@ pub(super) fn undrain(args: &BrokerArgs) -> Result<(), Failure> {
 
 pub(super) fn cordon(args: &BrokerArgs, is_cordoned: bool) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         admin.cordon_broker(args.broker, is_cordoned).await.map_err(unknown)?;
         let done = if is_cordoned { "cordoned" } else { "uncordoned" };
         output::line(format_args!("{done} broker {}", args.broker))
@@ -127,7 +127,7 @@ pub(super) fn cordon(args: &BrokerArgs, is_cordoned: bool) -> Result<(), Failure
 
 pub(super) fn unregister(args: &UnregisterArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         admin.forget_broker(args.broker, args.epoch).await.map_err(unknown)?;
         output::line(format_args!("unregistered broker {}", args.broker))
     })

@@ -82,7 +82,7 @@ fn row((feature, facts): (String, FeatureFacts)) -> Row {
 
 pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
     session::run(async {
-        let features = session::admin(&args.connect).features().await?;
+        let features = session::admin(&args.connect)?.features().await?;
         let rows: Vec<Row> = features.into_iter().map(row).collect();
         if args.output == Format::Json {
             return output::json(&rows);
@@ -104,7 +104,7 @@ pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
 pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
     let feature = args.feature.as_str();
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let facts = facts(&admin, feature).await?;
         let level = args.level.or_else(|| facts.newest_of_all()).ok_or_else(|| {
             Failure::new(format!("no level of {feature} is supported by all brokers"))

@@ -61,7 +61,7 @@ struct HolderArgs {
 
 pub(super) fn run(args: &LeaseArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         match &args.command {
             None => {}
             Some(LeaseCommand::Acquire(AcquireArgs { broker, holder, ttl })) => {

@@ -86,7 +86,7 @@ impl std::fmt::Display for Lease {
 
 pub(super) fn status(args: &StatusArgs) -> Result<(), Failure> {
     session::run(async {
-        let status = gather(&session::admin(&args.connect)).await?;
+        let status = gather(&session::admin(&args.connect)?).await?;
         if args.output == Format::Json {
             return output::json(&status);
         }
@@ -200,7 +200,7 @@ impl BrokerRow {
 
 pub(super) fn brokers(args: &BrokersArgs) -> Result<(), Failure> {
     session::run(async {
-        let brokers = session::admin(&args.connect).describe_brokers().await?;
+        let brokers = session::admin(&args.connect)?.describe_brokers().await?;
         let rows: Vec<BrokerRow> = brokers.into_iter().map(BrokerRow::from).collect();
         if args.output == Format::Json {
             return output::json(&rows);
@@ -258,7 +258,7 @@ const NAMED_MAX: usize = 3;
 
 pub(super) fn restart_check(args: &RestartCheckArgs) -> Result<(), Failure> {
     let checked = session::run(async {
-        Ok(session::admin(&args.connect).restart_check(&args.brokers).await?)
+        Ok(session::admin(&args.connect)?.restart_check(&args.brokers).await?)
     })?;
     let verdict = Verdict { ok: checked.is_ok, harms: checked.harms.iter().map(row).collect() };
     match args.output {

@@ -64,7 +64,7 @@ pub(super) fn run(args: &ValidateConfigArgs) -> Result<(), Failure> {
         .for_each(output::warning);
     let problems: Vec<Row> = session::run(async {
         let is_topic = args.of == Of::Topic;
-        let found = session::admin(&args.connect).validate_config(is_topic, &settings).await?;
+        let found = session::admin(&args.connect)?.validate_config(is_topic, &settings).await?;
         Ok(found.into_iter().map(Row::from).collect())
     })?;
     match args.output {

@@ -70,7 +70,7 @@ pub(crate) struct ConsumeArgs {
 /// Prints until told to stop.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     session::run(async {
-        let cluster = session::cluster(&args.connect);
+        let cluster = session::cluster(&args.connect)?;
         let mut printer = Printer::new(args);
         let consumed = match &args.group {
             Some(group) => as_member(args, cluster, group, &mut printer).await,

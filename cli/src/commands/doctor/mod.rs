@@ -51,6 +51,9 @@ pub(crate) struct ExamineArgs {
     /// Output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     pub(crate) output: Format,
+    /// Leave out the findings with these names, as shown by `-o json`
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) ignore: Vec<String>,
     #[command(flatten)]
     pub(crate) look: LookArgs,
 }
@@ -64,12 +67,13 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
         Some(path) => report::facts_of(path)?,
         None => args.examine.look.everything()?.0,
     };
-    tell(&facts, args.examine.output)
+    tell(&facts, args.examine.output, &args.examine.ignore)
 }
 
 /// Says what is wrong, and fails if anything is.
-pub(crate) fn tell(facts: &Facts, format: Format) -> Result<(), Failure> {
-    let found = findings(facts);
+pub(crate) fn tell(facts: &Facts, format: Format, ignore: &[String]) -> Result<(), Failure> {
+    let mut found = findings(facts);
+    found.retain(|finding| !ignore.iter().any(|name| name == finding.name));
     match format {
         Format::Json => output::json(&json!({ "findings": found, "unknown": facts.unknown }))?,
         Format::Text => {
@@ -117,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_cluster_of_which_nothing_is_known_is_not_called_healthy() {
-        assert!(tell(&Facts::default(), Format::Text).is_err());
+        assert!(tell(&Facts::default(), Format::Text, &[]).is_err());
         assert_eq!(in_words(&Facts::default()), "no broker could be reached\n");
     }
 

@@ -83,7 +83,7 @@ pub(crate) async fn lag_of(admin: &Admin, group: &str) -> Result<Vec<LagRow>, Fa
 
 pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let found = admin.describe_group(&args.group).await?.ok_or_else(|| {
             Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`")

@@ -63,7 +63,7 @@ pub(crate) fn table(rows: &[GroupRow]) -> Table {
 
 pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
     session::run(async {
-        let rows = gather(&session::admin(&args.connect)).await?;
+        let rows = gather(&session::admin(&args.connect)?).await?;
         match args.output {
             Format::Json => output::json(&rows),
             Format::Text => table(&rows).print(),
@@ -83,7 +83,7 @@ pub(super) struct DeleteArgs {
 
 pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         for group in &args.groups {
             admin.delete_group(group).await?;
             output::line(format_args!("deleted {}", output::printable(group)))?;

@@ -57,7 +57,7 @@ struct MoveRow {
 
 pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         if !args.create && admin.describe_group(&args.group).await?.is_none() {
             return Err(Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`, or use --create"));

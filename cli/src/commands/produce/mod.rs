@@ -147,7 +147,7 @@ struct DeliveredLine<'a> {
 /// Sends until the input ends.
 pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     session::run(async {
-        let cluster = session::cluster(&args.connect);
+        let cluster = session::cluster(&args.connect)?;
         let world = cluster.world().clone();
         let defaults = ProducerOptions::default();
         let options = ProducerOptions {

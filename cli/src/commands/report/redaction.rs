@@ -48,6 +48,8 @@ pub(crate) struct Redaction {
     userinfo: Regex,
     authorization: Regex,
     assignment: Regex,
+    /// JAAS lists passwords as `user_NAME="password"`.
+    jaas_user: Regex,
     token: Regex,
     key: Regex,
     /// [`SECRETIVE`], as [`squeezed`] leaves it.
@@ -93,6 +95,7 @@ impl Redaction {
             userinfo: regex(r#"(://)[^\s"']+@"#),
             authorization: regex(r#"(?i)(authorization["']?\s*[:=]\s*["']?|bearer\s+)[^"'\r\n]+"#),
             assignment: regex(&assignment),
+            jaas_user: regex(&format!(r"(?m)(\buser_[^\s=]+\s*=\s*)({value})")),
             token: regex(r"\b(eyJ[\w-]+\.[\w-]+\.[\w-]+|(AKIA|ASIA)[A-Z0-9]{16})"),
             key: regex(
                 r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)",
@@ -132,6 +135,11 @@ impl Redaction {
         let mut line = line.to_owned();
         if has(&["://"]) {
             line = self.userinfo.replace_all(&line, "${1}[hidden]@").into_owned();
+        }
+        if line.contains("user_") {
+            let hide =
+                |found: &regex_lite::Captures<'_>| format!("{}{}", &found[1], hidden(&found[2]));
+            line = self.jaas_user.replace_all(&line, hide).into_owned();
         }
         if speaks_of_one {
             line = self.without_values(&line);
@@ -399,5 +407,14 @@ mod tests {
         let facts = Facts { topics, ..Default::default() };
         let told = redaction.facts(&facts);
         assert!(told["topics"]["topic-1"]["partitions"].is_object(), "{told}");
+    }
+
+    #[test]
+    fn jaas_passwords_are_hidden() {
+        let line = r#"sasl.jaas.config=PlainLoginModule required password="a hunter" user_a@b="b hunter" user_c=hunter;"#;
+        for text in [line.to_owned(), json!(line).to_string()] {
+            let redacted = Redaction::new(BTreeMap::new()).text(&text);
+            assert!(!redacted.contains("hunter"), "{redacted}");
+        }
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct TopArgs {
 /// Shows it.
 pub(crate) fn run(args: &TopArgs) -> Result<(), Failure> {
     session::run(async {
-        let looks = Looks::new(session::observer(&args.connect));
+        let looks = Looks::new(session::observer(&args.connect)?);
         if args.once || args.output == Format::Json || !Screen::is_there() {
             looks.take().await?;
             looks.clock().sleep(args.every).await;

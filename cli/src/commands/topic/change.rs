@@ -40,7 +40,7 @@ pub(super) struct CreateArgs {
 pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
     let configs = checked(&args.config)?;
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         for name in &args.topics {
             let new = NewTopic {
                 name: name.clone(),
@@ -106,7 +106,7 @@ pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
     }
     session::run(async {
         let resource = ConfigResource::Topic(args.topic.clone());
-        session::admin(&args.connect).alter_configs(&resource, &changes, args.dry_run).await?;
+        session::admin(&args.connect)?.alter_configs(&resource, &changes, args.dry_run).await?;
         let done = if args.dry_run { "would be altered" } else { "altered" };
         output::line(format_args!("{} {done}", args.topic))
     })
@@ -129,7 +129,7 @@ pub(super) struct AddPartitionsArgs {
 
 pub(super) fn add_partitions(args: &AddPartitionsArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         admin.create_partitions(&args.topic, args.to, args.dry_run).await?;
         let done = if args.dry_run { "would have" } else { "has" };
         output::line(format_args!("{} {done} {} partitions", args.topic, args.to))
@@ -156,7 +156,7 @@ pub(super) struct TrimArgs {
 pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
     args.confirmation.check(&args.topic, "trimming it")?;
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let of = start::partitions(&admin, &args.topic, &args.partition).await?;
         let before = start::resolve(&admin, args.before, &of, Isolation::Uncommitted).await?;
         let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
@@ -196,7 +196,7 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     let names: BTreeSet<&String> = args.topics.iter().collect();
     names.iter().try_for_each(|name| args.confirmation.check(name, "deleting it"))?;
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         for name in names {
             match admin.delete_topic(name).await {
                 Ok(()) => output::line(format_args!("deleted {name}"))?,

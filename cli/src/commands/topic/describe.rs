@@ -67,7 +67,7 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
 }
 
 async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
-    let admin = session::admin(&args.connect);
+    let admin = session::admin(&args.connect)?;
     let metadata = admin.topics(Some(std::slice::from_ref(&args.topic))).await?;
     let topic = metadata.topics.get(&args.topic).ok_or_else(|| {
         Failure::new(format!("topic {} does not exist", args.topic))

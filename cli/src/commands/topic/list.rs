@@ -80,7 +80,7 @@ pub(crate) fn table(rows: &[TopicRow]) -> Table {
 
 pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
     session::run(async {
-        let rows = gather(&session::admin(&args.connect), args.internal).await?;
+        let rows = gather(&session::admin(&args.connect)?, args.internal).await?;
         match args.output {
             Format::Json => output::json(&rows),
             Format::Text => table(&rows).print(),

@@ -78,7 +78,7 @@ type Moves = BTreeMap<TopicPartition, Option<Vec<i32>>>;
 
 pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let mut of = start::partitions(&admin, &args.topic, &args.partition).await?;
         if args.cancel && args.partition.is_empty() {
             let moving = admin.list_moves().await?;
@@ -95,7 +95,7 @@ pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
 
 pub(super) fn set_replicas(args: &SetReplicasArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let names = [args.topic.clone()];
         let metadata = admin.topics(Some(&names)).await?;
         let topic = metadata.topics.get(&args.topic).ok_or_else(|| {
@@ -179,7 +179,7 @@ async fn done(admin: &Admin, moves: &Moves, within: Duration) -> Result<(), Fail
 
 pub(super) fn elect_leaders(args: &ElectLeadersArgs) -> Result<(), Failure> {
     session::run(async {
-        let admin = session::admin(&args.connect);
+        let admin = session::admin(&args.connect)?;
         let of: Option<Vec<TopicPartition>> = match &args.topic {
             None => None,
             Some(topic) => {

@@ -15,6 +15,7 @@
 //! | `clients.rs` | does a client go without what keeps its records safe? |
 //! | `leaders.rs`, `racks.rs` | is the load spread, and the risk? |
 //! | `partitions.rs` | is there more than anybody needs? |
+//! | `security.rs` | are clients authenticated, and certificates valid? |
 //! | `clocks.rs` | do brokers agree on the time? |
 //!
 //! A healthy cluster has none: what is a matter of taste is no finding.
@@ -42,6 +43,7 @@ mod quorum;
 mod racks;
 mod replicas;
 mod retention;
+mod security;
 mod versions;
 
 /// How soon somebody should do something.
@@ -98,7 +100,7 @@ impl Finding {
 
 /// All that is wrong, the most urgent first.
 pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
-    let subjects: [fn(&Facts) -> Vec<Finding>; 15] = [
+    let subjects: [fn(&Facts) -> Vec<Finding>; _] = [
         availability::find,
         logs::find,
         declared::find,
@@ -108,6 +110,7 @@ pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
         groups::find,
         bucket::find,
         replicas::find,
+        security::find,
         clocks::find,
         versions::find,
         clients::find,

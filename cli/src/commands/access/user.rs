@@ -1,0 +1,190 @@
+//! `klamm user`: SCRAM credentials, which also serve PLAIN logins.
+
+use std::path::PathBuf;
+
+use auth::sasl::Mechanism;
+use auth::sasl::scram::{self, Hash};
+use clap::builder::NonEmptyStringValueParser;
+use client::admin::{CredentialInfo, NewCredential};
+use client::{Admin, Cluster};
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::options::Connect;
+use crate::output::{self, Format, FormatParser, Table};
+use crate::security::password;
+use crate::session;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct UserArgs {
+    #[command(subcommand)]
+    command: UserCommand,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum UserCommand {
+    /// List users and their mechanisms
+    #[command(visible_alias = "ls")]
+    List {
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+        output: Format,
+    },
+    /// Create a user with a password
+    Create {
+        #[command(flatten)]
+        credential: CredentialArgs,
+        /// SCRAM mechanisms, separated by commas
+        #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = hash, default_value = "SCRAM-SHA-256,SCRAM-SHA-512")]
+        mechanism: Vec<Hash>,
+    },
+    /// Change a user's password, which closes the user's connections
+    SetPassword(CredentialArgs),
+    /// Delete a user's credentials and close the user's connections; ACLs and quotas are kept
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// User name
+        name: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct CredentialArgs {
+    /// User name
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    name: String,
+    /// File with the new password, or - for standard input [default: a prompt]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Generate a password and print it
+    #[arg(long, conflicts_with = "password_file")]
+    generate: bool,
+    /// SCRAM iterations, from 4096 to 16384 [default: unchanged, or 4096]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(4096..=16384))]
+    iterations: Option<u32>,
+}
+
+fn hash(name: &str) -> Result<Hash, &'static str> {
+    match Mechanism::parse(name) {
+        Ok(Mechanism::Scram(hash)) => Ok(hash),
+        _ => Err("expected SCRAM-SHA-256 or SCRAM-SHA-512; either also serves PLAIN logins"),
+    }
+}
+
+pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
+    session::run(async {
+        let options = session::options(&args.connect)?;
+        let login = options.security.login.as_deref().map(auth::Login::mechanism);
+        let admin = Admin::new(Cluster::new(session::world(), options));
+        match &args.command {
+            UserCommand::List { output } => list(admin.describe_credentials(None).await?, *output),
+            UserCommand::Create { credential, mechanism } => {
+                let name = &credential.name;
+                if !admin.describe_credentials(Some(name)).await?.is_empty() {
+                    return Err(Failure::new(format!("user {name:?} already exists"))
+                        .hint("use `klamm user set-password`"));
+                }
+                credential
+                    .store(
+                        &admin,
+                        mechanism.iter().map(|hash| (*hash, *scram::ITERATIONS.start())),
+                        "created",
+                    )
+                    .await
+            }
+            UserCommand::SetPassword(credential) => {
+                let stored = existing(&admin, &credential.name, login).await?;
+                credential
+                    .store(
+                        &admin,
+                        stored.iter().map(|it| (it.hash, it.iterations.unsigned_abs())),
+                        "changed the password of",
+                    )
+                    .await
+            }
+            UserCommand::Delete { name } => {
+                for stored in existing(&admin, name, login).await? {
+                    admin.delete_credential(name, stored.hash).await?;
+                }
+                output::line(format_args!("deleted user {}", output::printable(name)))
+            }
+        }
+    })
+}
+
+/// A user's credentials. The one for the mechanism of `login` is last, because changing it may end this session.
+async fn existing(
+    admin: &Admin,
+    name: &str,
+    login: Option<Mechanism>,
+) -> Result<Vec<CredentialInfo>, Failure> {
+    let mut stored = admin.describe_credentials(Some(name)).await?;
+    if stored.is_empty() {
+        return Err(
+            Failure::new(format!("there is no user {name:?}")).hint("see `klamm user list`")
+        );
+    }
+    stored.sort_by_key(|it| (login == Some(Mechanism::Scram(it.hash)), it.hash as i8));
+    Ok(stored)
+}
+
+impl CredentialArgs {
+    fn password(&self) -> Result<String, Failure> {
+        const HINT: &str = "use --password-file or --generate";
+        if self.generate {
+            return Ok(scram::nonce(&*session::world().dice));
+        }
+        if let Some(path) = &self.password_file {
+            return password::read(path);
+        }
+        let password = password::prompt(&format!("New password for {}", self.name), HINT)?;
+        if password != password::prompt("Repeat the password", HINT)? {
+            return Err(Failure::new("the passwords differ; nothing was changed"));
+        }
+        Ok(password)
+    }
+
+    /// Stores the password for each mechanism, given with its default iteration count.
+    async fn store(
+        &self,
+        admin: &Admin,
+        mechanisms: impl Iterator<Item = (Hash, u32)>,
+        verb: &str,
+    ) -> Result<(), Failure> {
+        let password = self.password()?;
+        if self.generate {
+            // Printed first: if a later step fails, the password may already be in effect.
+            output::line(&password)?;
+        }
+        for (hash, iterations) in mechanisms {
+            let iterations = self.iterations.unwrap_or(iterations);
+            admin
+                .set_credential(&NewCredential {
+                    user: &self.name,
+                    hash,
+                    password: &password,
+                    iterations,
+                    salt: None,
+                })
+                .await?;
+        }
+        output::note(format_args!("{verb} user {}", output::printable(&self.name)));
+        Ok(())
+    }
+}
+
+fn list(mut stored: Vec<CredentialInfo>, format: Format) -> Result<(), Failure> {
+    stored.sort_by_key(|it| (it.user.clone(), it.hash as i8));
+    let (mut table, mut rows) = (Table::new(&["NAME", "MECHANISM", "ITERATIONS"]), Vec::new());
+    for CredentialInfo { user, hash, iterations } in stored {
+        let mechanism = Mechanism::Scram(hash).name();
+        table.row([&user, mechanism, &iterations.to_string()]);
+        rows.push(json!({ "name": user, "mechanism": mechanism, "iterations": iterations }));
+    }
+    match format {
+        Format::Json => output::json(&rows),
+        Format::Text => table.print(),
+    }
+}

@@ -1,0 +1,125 @@
+//! Finds unauthenticated listeners, expiring certificates and failed reloads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::cluster::split_address;
+
+use super::{Finding, Urgency, some};
+use crate::facts::http::is_loopback;
+use crate::facts::{BrokerFacts, Facts};
+use crate::output::age;
+
+/// The same period as in the alert `KlammCertificateExpiring`.
+const EXPIRY_WARNING_MS: i64 = 14 * 86_400_000;
+
+pub(super) fn find(facts: &Facts) -> Vec<Finding> {
+    certificates(facts).chain(reloads(facts)).chain(open_listeners(facts)).collect()
+}
+
+fn certificates(facts: &Facts) -> impl Iterator<Item = Finding> {
+    let mut earliest = BTreeMap::new();
+    for (&id, broker) in &facts.brokers {
+        for (listener, kind, expiry_ms) in &broker.certificates {
+            let found = (expiry_ms.saturating_sub(facts.at_ms), id);
+            let first = earliest.entry((listener, kind)).or_insert(found);
+            *first = found.min(*first);
+        }
+    }
+    earliest.retain(|_, (left_ms, _)| *left_ms < EXPIRY_WARNING_MS);
+    earliest.into_iter().map(|((listener, kind), (left_ms, id))| {
+        let what = if kind == "ca" { "a CA certificate" } else { "the certificate" };
+        let (urgency, name, when) = if left_ms > 0 {
+            (Urgency::Soon, "certificate-expiring", format!("expires in {}", age(left_ms)))
+        } else {
+            (
+                Urgency::Now,
+                "certificate-expired",
+                format!("expired {} ago", age(left_ms.saturating_neg())),
+            )
+        };
+        let remedy = match facts.is_kubernetes {
+            true => "renew its Secret; if the operator manages it, see `klamm status`",
+            false => "replace its file; brokers reload it without a restart",
+        };
+        Finding::new(
+            urgency,
+            name,
+            format!("{what} of listener {listener} on broker {id} {when}"),
+            remedy,
+        )
+    })
+}
+
+fn reloads(facts: &Facts) -> Option<Finding> {
+    let failed: Vec<String> = facts
+        .brokers
+        .iter()
+        .flat_map(|(id, broker)| {
+            broker.failed_reloads.iter().map(move |listener| format!("{listener} on broker {id}"))
+        })
+        .collect();
+    let problem = format!("certificates or keys cannot be reloaded for listener {}", some(&failed));
+    let remedy = "fix the cause that the broker's log names before you restart the broker";
+    (!failed.is_empty())
+        .then(|| Finding::new(Urgency::Soon, "security-reload-failed", problem, remedy))
+}
+
+fn open_listeners(facts: &Facts) -> Option<Finding> {
+    let open: BTreeSet<String> = facts
+        .brokers
+        .values()
+        .flat_map(|broker| {
+            broker.unauthenticated_listeners.iter().filter(|name| is_exposed(broker, name))
+        })
+        .cloned()
+        .collect();
+    let open = Vec::from_iter(open);
+    let problem =
+        format!("anyone who can reach listener {} can connect without authentication", some(&open));
+    let remedy = "require SASL or client certificates; if this is intended, pass --ignore listener-unauthenticated";
+    (!open.is_empty())
+        .then(|| Finding::new(Urgency::Sometime, "listener-unauthenticated", problem, remedy))
+}
+
+/// Whether a listener is bound to more than loopback.
+fn is_exposed(broker: &BrokerFacts, name: &str) -> bool {
+    let listeners = broker.settings.get("listeners").into_iter().flat_map(|it| it.split(','));
+    let bound = listeners
+        .filter_map(|it| it.trim().split_once("://"))
+        .find(|it| it.0.eq_ignore_ascii_case(name));
+    let address = bound.map_or(broker.address.as_str(), |(_, address)| address);
+    !split_address(address).is_ok_and(|(host, _)| is_loopback(host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::http::Page;
+
+    #[test]
+    fn problems_are_found_in_the_metrics() {
+        let text = r#"klamm_listener_authenticated{listener="OPEN"} 0
+klamm_listener_authenticated{listener="LOCAL"} 0
+klamm_listener_authenticated{listener="TLS"} 1
+klamm_security_reload_failed{listener="TLS"} 1
+klamm_certificate_expiry_timestamp_seconds{listener="TLS",kind="leaf"} 259200
+klamm_certificate_expiry_timestamp_seconds{listener="TLS",kind="ca"} 9000000"#;
+        let mut broker = BrokerFacts::default();
+        broker
+            .settings
+            .insert("listeners".into(), "OPEN://:1,LOCAL://[::1]:2,TLS://0.0.0.0:3".into());
+        Page { text: text.into(), clock_ahead_ms: None }.tell(&mut broker);
+        let mut facts = Facts { brokers: [(1, broker)].into(), ..Facts::default() };
+        let problems: Vec<_> = find(&facts).into_iter().map(|it| it.problem).collect();
+        assert_eq!(
+            problems,
+            [
+                "the certificate of listener TLS on broker 1 expires in 3 days",
+                "certificates or keys cannot be reloaded for listener TLS on broker 1",
+                "anyone who can reach listener OPEN can connect without authentication"
+            ]
+        );
+        facts.at_ms = 259_201_000;
+        assert_eq!(find(&facts)[0].name, "certificate-expired");
+    }
+}

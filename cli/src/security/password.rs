@@ -1,0 +1,64 @@
+//! Gets passwords from files, the environment or the terminal.
+
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
+
+use crossterm::event::{self, Event, KeyCode, KeyModifiers};
+use crossterm::terminal;
+
+use crate::failure::Failure;
+use crate::{output, user_file};
+
+/// Reads a file of one line. Line breaks around it are dropped, and spaces are kept.
+pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+    let text = user_file::text(path).map_err(Failure::new)?;
+    let (password, path) = (text.trim_matches(['\r', '\n']), path.display());
+    if password.is_empty() || password.contains(['\r', '\n']) {
+        return Err(Failure::new(format!(
+            "{path} must contain exactly one line, with the password"
+        )));
+    }
+    if password != password.trim() {
+        output::warning(format_args!("the password in {path} starts or ends with whitespace"));
+    }
+    Ok(password.to_owned())
+}
+
+/// The password to log in with, if no file has it.
+pub(super) fn of_login(user: &str) -> Result<String, Failure> {
+    if let Some(password) = std::env::var_os("KLAMM_SASL_PASSWORD").filter(|it| !it.is_empty()) {
+        return password
+            .into_string()
+            .map_err(|_| Failure::usage("KLAMM_SASL_PASSWORD is not UTF-8"));
+    }
+    prompt(&format!("Password for {user}"), "use --sasl-password-file or KLAMM_SASL_PASSWORD")
+}
+
+/// Asks on the terminal without echo. `hint` names the alternatives for scripts.
+pub(crate) fn prompt(question: &str, hint: &str) -> Result<String, Failure> {
+    let missing = || Failure::usage("a password is required").hint(hint);
+    if !io::stderr().is_terminal() || terminal::enable_raw_mode().is_err() {
+        return Err(missing());
+    }
+    let typed =
+        write!(io::stderr(), "{}: ", output::printable(question)).and_then(|()| read_keys());
+    terminal::disable_raw_mode()?;
+    output::note("");
+    Some(typed.map_err(Failure::new)?).filter(|it| !it.is_empty()).ok_or_else(missing)
+}
+
+fn read_keys() -> io::Result<String> {
+    let mut typed = String::new();
+    loop {
+        let Event::Key(key) = event::read()? else { continue };
+        match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
+            (KeyCode::Enter, _) | (KeyCode::Char('j'), true) => return Ok(typed),
+            (KeyCode::Char('c' | 'd'), true) => return Err(io::Error::other("cancelled")),
+            (KeyCode::Char('u'), true) => typed.clear(),
+            (KeyCode::Backspace, _) | (KeyCode::Char('h'), true) => _ = typed.pop(),
+            (KeyCode::Tab, _) => typed.push('\t'),
+            (KeyCode::Char(character), false) => typed.push(character),
+            _ => {}
+        }
+    }
+}
