@@ -325,3 +325,64 @@ groups:
             The group has members, but its lag exceeds the topic's retention. It will miss more records unless it
             catches up.
           runbook_url: docs/runbooks/group-misses-records.md
+
+      - alert: KlammCertificateExpiring
+        expr: |
+          min by (namespace, klamm_io_cluster, listener, kind) (klamm_certificate_expiry_timestamp_seconds) - time()
+          < 14 * 86400 >= 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A {{ $labels.kind }} certificate of listener {{ $labels.listener }} in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} expires in {{ $value | humanizeDuration }}
+          description: Connections that depend on it will fail once it has expired.
+          runbook_url: docs/runbooks/certificates.md
+
+      - alert: KlammCertificateExpiryImminent
+        expr: |
+          min by (namespace, klamm_io_cluster, listener, kind) (klamm_certificate_expiry_timestamp_seconds) - time()
+          < 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A {{ $labels.kind }} certificate of listener {{ $labels.listener }} in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} has expired or expires within a day
+          description: Connections that depend on it fail once it has expired.
+          runbook_url: docs/runbooks/certificates.md
+
+      - alert: KlammSecurityReloadFailed
+        expr: |
+          max by (namespace, klamm_io_cluster, listener) (klamm_security_reload_failed) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Listener {{ $labels.listener }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+            cannot reload its certificates or keys
+          description: The previous ones are still in use. A broker that restarts may fail to start.
+          runbook_url: docs/runbooks/certificates.md
+
+      - alert: KlammLoginsFailing
+        expr: |
+          sum by (namespace, klamm_io_cluster, listener) (rate(klamm_authentications_total{result="failure"}[5m])) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $value | humanize }} logins per second fail on listener {{ $labels.listener }} in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+          description: A client has outdated credentials, or someone is guessing passwords.
+          runbook_url: docs/runbooks/logins-failing.md
+
+      - alert: KlammClientsThrottled
+        expr: |
+          sum by (namespace, klamm_io_cluster, quota) (rate(klamm_quota_throttle_seconds_total[5m])) > 0.5
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Clients of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} keep exceeding their {{ $labels.quota }} quota
+          description: Brokers delay their requests, so they may fall behind or time out.
+          runbook_url: docs/runbooks/clients-throttled.md

@@ -202,3 +202,26 @@ tests:
               description: >-
                 No eligible replica is available to lead them. Produce and fetch requests fail until one is back.
               runbook_url: docs/runbooks/partitions-offline.md
+
+  - name: security alerts fire for lasting problems only
+    interval: 1m
+    input_series:
+      - {series: 'klamm_certificate_expiry_timestamp_seconds{klamm_io_cluster="a week"}', values: '604800x60'}
+      - {series: 'klamm_certificate_expiry_timestamp_seconds{klamm_io_cluster="expired"}', values: '0x60'}
+      - {series: 'klamm_certificate_expiry_timestamp_seconds{klamm_io_cluster="a month"}', values: '2592000x60'}
+      - {series: 'klamm_security_reload_failed{klamm_io_cluster="bad key"}', values: '1x60'}
+      - {series: 'klamm_security_reload_failed{klamm_io_cluster="key follows certificate"}', values: '0x9 1 1 0x48'}
+      - {series: 'klamm_authentications_total{klamm_io_cluster="old password",result="failure"}', values: '0+60x60'}
+      - {series: 'klamm_authentications_total{klamm_io_cluster="rotation",result="failure"}', values: '0x9 500x50'}
+      - {series: 'klamm_authentications_total{klamm_io_cluster="busy",result="success"}', values: '0+600x60'}
+      - {series: 'klamm_quota_throttle_seconds_total{klamm_io_cluster="over quota"}', values: '0+55x60'}
+      - {series: 'klamm_quota_throttle_seconds_total{klamm_io_cluster="burst"}', values: '0+55x10 550x49'}
+    promql_expr_test:
+      - expr: max by (alertname, klamm_io_cluster) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{alertname="KlammCertificateExpiring",klamm_io_cluster="a week"}', value: 1}
+          - {labels: '{alertname="KlammCertificateExpiryImminent",klamm_io_cluster="expired"}', value: 1}
+          - {labels: '{alertname="KlammSecurityReloadFailed",klamm_io_cluster="bad key"}', value: 1}
+          - {labels: '{alertname="KlammLoginsFailing",klamm_io_cluster="old password"}', value: 1}
+          - {labels: '{alertname="KlammClientsThrottled",klamm_io_cluster="over quota"}', value: 1}

@@ -107,7 +107,10 @@ pub fn look(
         let mut answered = Vec::new();
         for panel in panels {
             let answer = panel.ask(prometheus, *whose, time)?;
-            if !panels::has_data(&answer) || panel.only_falls_back(prometheus, *whose, time)? {
+            let is_empty =
+                !panels::has_data(&answer) || panel.only_falls_back(prometheus, *whose, time)?;
+            // The clusters of these runs may have no TLS listener.
+            if is_empty && panel.title() != "Time to certificate expiry" {
                 wrong.push(format!("{title}: {} shows nothing", panel.title()));
             }
             answered.push((panel, answer));

@@ -35,7 +35,16 @@ pub(super) fn dashboard() -> Dashboard {
         about: "Cluster health, throughput and resource usage.",
         of: super::OF_CLUSTER,
         variables: super::CLUSTER,
-        rows: vec![safety(), load(), requests(), brokers(), replication(), disks(), bucket()],
+        rows: vec![
+            safety(),
+            load(),
+            requests(),
+            brokers(),
+            replication(),
+            disks(),
+            bucket(),
+            security(),
+        ],
     }
 }
 
@@ -364,4 +373,42 @@ fn bucket() -> Row {
         .wide(12),
     ];
     Row { title: "Bucket", panels }
+}
+
+fn security() -> Row {
+    let panels = vec![
+        Panel::lines(
+            "Time to certificate expiry",
+            "s",
+            "The earliest expiry among the brokers. Empty without TLS.",
+            "{{listener}} {{kind}}",
+            "min by (listener, kind) (klamm_certificate_expiry_timestamp_seconds{of}) - time()",
+        )
+        .wide(6),
+        Panel::lines(
+            "Logins",
+            "ops",
+            "The audit log has the address and reason of each failure.",
+            "{{listener}} {{result}}",
+            ["sum by (listener, result) (", &rate("klamm_authentications_total"), ")"].concat(),
+        )
+        .wide(6),
+        Panel::lines(
+            "Denied operations",
+            "ops",
+            "The audit log has the principal and the missing permission.",
+            "denied",
+            ["sum(", &rate("klamm_authorization_denied_total"), ")"].concat(),
+        )
+        .wide(6),
+        Panel::lines(
+            "Quota throttling",
+            "s",
+            "Delay imposed per second, summed over all clients.",
+            "{{quota}}",
+            ["sum by (quota) (", &rate("klamm_quota_throttle_seconds_total"), ")"].concat(),
+        )
+        .wide(6),
+    ];
+    Row { title: "Security", panels }
 }
