@@ -10,8 +10,12 @@ use wire::{Request, frame};
 /// A response larger than this is a mistake.
 const FRAME_BYTES_MAX: usize = 128 << 20;
 
+trait Transport: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Transport for T {}
+
 pub(crate) struct Connection {
-    reader: BufReader<TcpStream>,
+    reader: BufReader<Box<dyn Transport>>,
     writer: TcpStream,
     correlation_id: i32,
 }
@@ -25,8 +29,19 @@ impl Connection {
 
     /// Takes a connection that exists.
     pub(crate) fn over(writer: TcpStream) -> Result<Self> {
-        let reader = BufReader::with_capacity(256 << 10, writer.try_clone()?);
-        Ok(Self { reader, writer, correlation_id: 0 })
+        Ok(Self::with_transport(Box::new(writer.try_clone()?), writer))
+    }
+
+    /// Takes a TLS connection, which cannot be [split](Self::split).
+    pub(crate) fn over_tls(
+        stream: rustls::StreamOwned<rustls::ClientConnection, TcpStream>,
+    ) -> Result<Self> {
+        let socket = stream.sock.try_clone()?;
+        Ok(Self::with_transport(Box::new(stream), socket))
+    }
+
+    fn with_transport(transport: Box<dyn Transport>, writer: TcpStream) -> Self {
+        Self { reader: BufReader::with_capacity(256 << 10, transport), writer, correlation_id: 0 }
     }
 
     /// The two halves, for a sender and a receiver on threads of their own.
@@ -39,7 +54,7 @@ impl Connection {
     pub(crate) fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         self.correlation_id += 1;
         let frame = frame::request(request, version, self.correlation_id, None)?;
-        self.writer.write_all(&frame.into_bytes())?;
+        self.reader.get_mut().write_all(&frame.into_bytes())?;
         let bytes = self.receive()?;
         let (correlation_id, response) = frame::decode_response::<R::Response>(bytes, version)?;
         ensure!(correlation_id == self.correlation_id, "answers come in order");
@@ -48,7 +63,7 @@ impl Connection {
 
     /// Sends a frame.
     pub(crate) fn send(&mut self, frame: &[u8]) -> Result<()> {
-        Ok(self.writer.write_all(frame)?)
+        Ok(self.reader.get_mut().write_all(frame)?)
     }
 
     /// The next frame without its length.

@@ -497,7 +497,7 @@ pub(crate) fn read_all(
 }
 
 /// Counts the records of whole batches by their headers alone.
-fn skim(chunk: &[u8]) -> Result<(i64, u64)> {
+pub(crate) fn skim(chunk: &[u8]) -> Result<(i64, u64)> {
     let (mut end, mut count) = (-1, 0);
     for batch in wire::record::Batches::new(chunk) {
         let Ok(batch) = batch else { break };

@@ -20,6 +20,7 @@ mod latency;
 mod load;
 mod metrics;
 mod payload;
+mod security;
 mod server;
 mod tiers;
 
@@ -53,6 +54,8 @@ enum Command {
     Compaction(compaction::Args),
     /// Tell what `/metrics` costs with very many partitions and groups.
     Metrics(metrics::Args),
+    /// Measure TLS against Apache Kafka, ACLs, quotas and unauthenticated connections.
+    Security(security::Args),
 }
 
 fn main() -> Result<()> {
@@ -65,6 +68,7 @@ fn main() -> Result<()> {
         Command::Compare(args) => compare::run(&args),
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
+        Command::Security(args) => security::run(&args),
         Command::Metrics(args) => metrics::run(&args),
     }
 }

@@ -46,7 +46,7 @@ pub fn forward_all(listener: TcpListener, target: SocketAddr, delay: Arc<AtomicU
 }
 
 /// Both ways, until one of them ends.
-fn forward(client: &TcpStream, target: SocketAddr, delay: &Arc<AtomicU64>) {
+pub(crate) fn forward(client: &TcpStream, target: SocketAddr, delay: &Arc<AtomicU64>) {
     // Whoever cannot be reached is as good as one that closes at once.
     let Ok(server) = TcpStream::connect_timeout(&target, PATIENCE) else { return };
     let ends = || Some((client.try_clone().ok()?, server.try_clone().ok()?));

@@ -23,6 +23,7 @@
 //! | `report.rs` | a verdict per client and line |
 //! | `frames/` | mutated frames, sent to a broker that must live on |
 //! | `kafka.rs` | Apache Kafka's jars, tools and broker |
+//! | `security/` | certificates, tokens, and a broker that requires them |
 //! | `s3/` | a real S3 server, and a proxy that does harm on the way to it |
 //! | `monitoring/` | a real Prometheus, and what dashboards and alerts ask of it |
 //! | `kube/` | a real Kubernetes, the operator in it, and what people do with kubectl and Helm |
@@ -62,6 +63,7 @@ pub mod report;
 pub mod results;
 pub mod room;
 pub mod s3;
+pub mod security;
 pub mod server;
 pub mod story;
 pub mod volume;

@@ -154,6 +154,29 @@ impl Library {
         let parse = if self == Self::Kcat { kcat::parse } else { Event::parse };
         Ok(Program { library: self, command, parse })
     }
+
+    /// Builds its program for the security tests, and returns the first words of its command line.
+    ///
+    /// # Errors
+    /// As [`Self::build`].
+    pub fn build_login(self) -> Result<Vec<String>> {
+        let source = self.source();
+        let sibling = |mut command: Vec<String>, name: &str| {
+            let main = command.last_mut().context("the command is empty")?;
+            *main = text(&Path::new(main).with_file_name(name))?;
+            Ok(command)
+        };
+        match self {
+            Self::KafkaGo | Self::FranzGo => Ok(vec![
+                text(&go("go-login", &source.with_file_name("go-login"))?)?,
+                self.name().to_owned(),
+            ]),
+            Self::Java => sibling(java(&source)?, "Login"),
+            Self::Python => python(&source, "login.py"),
+            Self::Node => sibling(node(&source)?, "login.js"),
+            Self::Kcat => Ok(vec!["bash".to_owned(), text(&source.join("login.sh"))?]),
+        }
+    }
 }
 
 fn text(path: &Path) -> Result<String> {
@@ -173,7 +196,7 @@ fn java(source: &Path) -> Result<Vec<String>> {
         let lib = format!("-DoutputDirectory={}", text(&folder.join("lib"))?);
         let mvn = ["-q", "-B", COPY_JARS, "-DincludeScope=runtime", &lib];
         cache::run(Command::new("mvn").args(mvn).current_dir(folder))?;
-        let javac = ["-cp", "lib/*", "-d", ".", "Orders.java"];
+        let javac = ["-cp", "lib/*", "-d", ".", "Orders.java", "Login.java"];
         cache::run(Command::new("javac").args(javac).current_dir(folder)).map(drop)
     })?;
     let class_path = text(&folder)? + ":" + &text(&folder.join("lib/*"))?;

@@ -14,4 +14,5 @@ mod mutated_frames;
 mod nemesis;
 mod racks;
 mod scaling;
+mod security;
 mod seeing;

@@ -81,6 +81,8 @@ enum Command {
     Readme(readme::Args),
     /// Tier a topic to SeaweedFS and restore from it. Needs `weed` (conda-forge: seaweedfs).
     Seaweedfs(Passed),
+    /// Benchmark TLS, ACLs, quotas and unauthenticated connections. Requires an idle machine.
+    Security(Passed),
     /// Run many simulator seeds with an optimized build. The first build is slow.
     #[command(alias = "storm")]
     Simulate(Passed),
@@ -129,6 +131,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Power(passed) => programs::harm(root, "power", &passed),
         Command::Readme(args) => readme::run(root, &args),
         Command::Seaweedfs(passed) => programs::harm(root, "seaweedfs", &passed),
+        Command::Security(passed) => programs::measure(root, "security", &passed),
         Command::Simulate(passed) => storm::run(root, &passed),
         Command::Tiers(passed) => programs::measure(root, "tiers", &passed),
     }

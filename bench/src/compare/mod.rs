@@ -8,7 +8,7 @@
 
 mod cgroup;
 mod cluster;
-mod peer;
+pub(crate) mod peer;
 mod verdict;
 
 use std::path::{Path, PathBuf};

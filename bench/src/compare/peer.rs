@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 const ASK_EVERY: Duration = Duration::from_millis(2);
 
 /// Java as Kafka's own start scripts run it, and the heap that they give it.
-const JAVA: [&str; 7] = [
+pub(crate) const JAVA: [&str; 7] = [
     "-Xms1G",
     "-Xmx1G",
     "-XX:+UseG1GC",

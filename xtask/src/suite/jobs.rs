@@ -24,6 +24,8 @@ const LOADS: &[(&str, Load)] = &[
     ("nemesis::", Load::Busy),
     ("tells_the_story", Load::Waiting),
     ("seeing::doctor::", Load::Waiting),
+    ("security::clients::java", Load::Busy),
+    ("security::clients::", Load::Waiting),
     ("racks::", Load::Waiting),
     ("bucket::", Load::Waiting),
     ("bad_input::", Load::Waiting),

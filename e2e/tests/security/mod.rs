@@ -1,0 +1,20 @@
+//! Real clients, Kafka's tools and the command line against a broker with TLS, SASL and ACLs.
+
+#![allow(clippy::disallowed_methods, reason = "tests of real processes")]
+
+mod cli;
+mod clients;
+mod kafka_tools;
+
+use anyhow::Result;
+use e2e::security::SecuredBroker;
+
+fn start(overrides: &[&str]) -> Result<SecuredBroker> {
+    SecuredBroker::start(&e2e::server::klamm_binary()?, overrides)
+}
+
+/// Asserts that `text` contains `part`.
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "expected {part:?} in:\n{text}");
+}
