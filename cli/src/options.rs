@@ -10,6 +10,10 @@ use crate::security::SecurityArgs;
 /// How the brokers are reached.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Connect {
+    // Must come first: parsing `bootstrap` removes it from the matches.
+    #[command(flatten)]
+    pub(crate) bootstrap_source: BootstrapSource,
+
     /// Bootstrap servers, separated by commas; the default port is 9092
     #[arg(
         short,
@@ -28,9 +32,6 @@ pub(crate) struct Connect {
     /// How long to wait for a response, and how long to retry [default: 10s; produce retries for 2m]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
-
-    #[command(flatten)]
-    pub(crate) bootstrap_source: BootstrapSource,
 
     #[command(flatten)]
     pub(crate) security: Box<SecurityArgs>,

@@ -52,8 +52,10 @@ pub(super) fn check_bootstrap(matches: &ArgMatches, cluster: &Value) -> Result<(
 /// Refuses TLS, SASL and profile flags, which could lead to a different cluster.
 pub(super) fn refuse_security(matches: &ArgMatches) -> Result<(), Failure> {
     let flags = SecurityArgs::augment_args(Command::new(""));
+    // A parent's matches also list the global arguments of its subcommand, but cannot be asked about them.
     let mut given = matches
         .ids()
+        .filter(|id| matches.try_contains_id(id.as_str()).is_ok())
         .filter(|id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine));
     if let Some(flag) =
         given.find_map(|id| flags.get_arguments().find(|it| it.get_id() == id)?.get_long())

@@ -21,6 +21,9 @@ pub(super) fn read(path: &Path) -> Result<Properties, Failure> {
         Failure::new(format!("{}: {place}: invalid property", path.display()))
             .hint("write key=value, and double each backslash")
     })?;
+    if all.is_empty() {
+        output::warning(format_args!("{} has no settings", path.display()));
+    }
     let (mut properties, mut ignored) = (Properties::new(), Vec::new());
     for (key, mut value) in all {
         let key = match key.as_str() {

@@ -5,6 +5,7 @@
 pub(crate) mod files;
 pub(crate) mod password;
 
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use auth::ClientSecurity;
@@ -168,8 +169,15 @@ pub(crate) fn load(properties: Properties, world: &World) -> Result<ClientSecuri
     load_with(properties, world, password::of_login)
 }
 
-/// Checks `properties` like [`load`], but asks for no password.
+/// Checks that `properties` can be saved and loaded later. Asks for no password.
 pub(crate) fn check(properties: Properties, world: &World) -> Result<(), Failure> {
+    if let Some((_, path)) = properties.iter().find(|(key, path)| {
+        key.ends_with(".location") && (is_pipe(path) || path.starts_with("/dev/std"))
+    }) {
+        return Err(Failure::usage(format!(
+            "a profile cannot refer to {path}, which can be read only once"
+        )));
+    }
     load_with(properties, world, |_| Ok("unused".to_owned())).map(drop)
 }
 
@@ -178,6 +186,17 @@ fn load_with(
     world: &World,
     ask: fn(&str) -> Result<String, Failure>,
 ) -> Result<ClientSecurity, Failure> {
+    // `auth` reads regular files only.
+    for prefix in ["ssl.ca", "ssl.certificate", "ssl.key"] {
+        let location = format!("{prefix}.location");
+        if let Some(path) = properties.get(&location).filter(|path| is_pipe(path)) {
+            let text = crate::user_file::text(Path::new(path)).map_err(Failure::new)?;
+            replace(&mut properties, &[&location], &format!("{prefix}.pem"), Some(text));
+        }
+    }
+    if properties.get(TOKEN_URL).and_then(|url| url.strip_prefix("file:")).is_some_and(is_pipe) {
+        return Err(Failure::usage("the token file is read at each login, so it cannot be a pipe"));
+    }
     let has_password = properties.contains_key(PASSWORD) || properties.contains_key(JAAS);
     let password = match (properties.get(PASSWORD_FILE), properties.get(USER)) {
         (Some(path), _) => Some(password::read(Path::new(path))?),
@@ -186,4 +205,8 @@ fn load_with(
     };
     replace(&mut properties, &[], PASSWORD, password);
     ClientSecurity::from_properties(&properties, world).map_err(Failure::new)
+}
+
+fn is_pipe(path: &str) -> bool {
+    Path::new(path).metadata().is_ok_and(|it| it.file_type().is_fifo())
 }

@@ -9,11 +9,12 @@ use crossterm::terminal;
 use crate::failure::Failure;
 use crate::{output, user_file};
 
-/// Reads a file of one line. Line breaks around it are dropped, and spaces are kept.
+/// Reads a file of one line. Blank lines around it are dropped, and spaces are kept.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     let text = user_file::text(path).map_err(Failure::new)?;
-    let (password, path) = (text.trim_matches(['\r', '\n']), path.display());
-    if password.is_empty() || password.contains(['\r', '\n']) {
+    let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
+    let (password, path) = (lines.next().unwrap_or_default(), path.display());
+    if password.is_empty() || lines.next().is_some() {
         return Err(Failure::new(format!(
             "{path} must contain exactly one line, with the password"
         )));

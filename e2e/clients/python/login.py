@@ -42,7 +42,8 @@ def main(broker: str, mechanism: str, topic: str) -> None:
     count = 0
     for line in sys.stdin:
         producer.produce(topic, line.strip().encode())
-        producer.flush()
+        while len(producer):
+            producer.poll(0.1)
         count += 1
     consumer = Consumer(common | {"group.id": topic, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])

@@ -1,6 +1,7 @@
 //! The command line connects to secured listeners and manages users, ACLs and quotas.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
@@ -69,6 +70,15 @@ fn commands_connect_with_flags_files_and_profiles() -> Result<()> {
     ] {
         has(&ok(&broker, &format!("topic list {flags}"))?, "orders");
     }
+    for (flag, content) in [
+        ("--tls-ca", fs::read_to_string(dir.join("ca.crt"))?),
+        ("--sasl-password-file", format!("\u{feff}{PASSWORD}\r\n \r\n")),
+    ] {
+        let (reader, mut writer) = std::io::pipe()?;
+        writer.write_all(content.as_bytes())?;
+        drop(writer);
+        cache::run(broker.command(&format!("topic list --profile prod {flag} -")).stdin(reader))?;
+    }
     has(&error(&broker, "topic list --profile prod --sasl-user bob")?, "a password is required");
     has(
         &error(&broker, "topic list --profile prod --tls-server-name other")?,
@@ -111,6 +121,18 @@ fn a_user_is_created_authorized_rotated_and_deleted() -> Result<()> {
     has(&error(&broker, "acl delete --topic orders --all")?, "no ACL matches");
     broker.administer("acl delete --principal bob --all --dry-run")?;
     ok(&broker, &bob("produce orders -f token"))?;
+    // These need no more than an application's ACLs.
+    broker.administer("acl add --principal bob --consumer --topic orders --group g")?;
+    for line in [
+        "consume orders -e -g g",
+        "group list",
+        "group describe g",
+        "topic list",
+        "topic describe orders",
+        "get",
+    ] {
+        ok(&broker, &bob(line))?;
+    }
     broker.administer("acl delete --principal bob --operation write --topic ord --prefixed")?;
     has(&error(&broker, &bob("produce orders -f token"))?, "klamm acl");
     // Administrators can change their own password, although that ends their session.

@@ -6,7 +6,7 @@ use auth::sasl::Mechanism;
 use auth::sasl::scram::{self, Hash};
 use clap::builder::NonEmptyStringValueParser;
 use client::admin::{CredentialInfo, NewCredential};
-use client::{Admin, Cluster};
+use client::{Admin, Cluster, ClusterOptions};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
     session::run(async {
         let options = session::options(&args.connect)?;
         let login = options.security.login.as_deref().map(auth::Login::mechanism);
-        let admin = Admin::new(Cluster::new(session::world(), options));
+        let admin = Admin::new(Cluster::new(session::world(), options.clone()));
         match &args.command {
             UserCommand::List { output } => list(admin.describe_credentials(None).await?, *output),
             UserCommand::Create { credential, mechanism } => {
@@ -89,6 +89,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
                 credential
                     .store(
                         &admin,
+                        &options,
                         mechanism.iter().map(|hash| (*hash, *scram::ITERATIONS.start())),
                         "created",
                     )
@@ -99,6 +100,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<(), Failure> {
                 credential
                     .store(
                         &admin,
+                        &options,
                         stored.iter().map(|it| (it.hash, it.iterations.unsigned_abs())),
                         "changed the password of",
                     )
@@ -150,6 +152,7 @@ impl CredentialArgs {
     async fn store(
         &self,
         admin: &Admin,
+        options: &ClusterOptions,
         mechanisms: impl Iterator<Item = (Hash, u32)>,
         verb: &str,
     ) -> Result<(), Failure> {
@@ -160,15 +163,33 @@ impl CredentialArgs {
         }
         for (hash, iterations) in mechanisms {
             let iterations = self.iterations.unwrap_or(iterations);
-            admin
-                .set_credential(&NewCredential {
-                    user: &self.name,
-                    hash,
-                    password: &password,
-                    iterations,
-                    salt: None,
-                })
-                .await?;
+            let salt = scram::nonce(&*session::world().dice);
+            let credential = NewCredential {
+                user: &self.name,
+                hash,
+                password: &password,
+                iterations,
+                salt: Some(salt.as_bytes()),
+            };
+            match (admin.set_credential(&credential).await, options.security.login.as_deref()) {
+                // Changing one's own password can close the connection before the response. Confirm with the new one.
+                (
+                    Err(client::Error::Authentication { .. }),
+                    Some(auth::Login::Password { scram, user, .. }),
+                ) if *user == self.name => {
+                    let login = auth::Login::Password {
+                        scram: *scram,
+                        user: user.clone(),
+                        password: password.clone(),
+                    };
+                    let mut options = options.clone();
+                    options.security.login = Some(login.into());
+                    Admin::new(Cluster::new(session::world(), options))
+                        .set_credential(&credential)
+                        .await?;
+                }
+                (result, _) => result?,
+            }
         }
         output::note(format_args!("{verb} user {}", output::printable(&self.name)));
         Ok(())

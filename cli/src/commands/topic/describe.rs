@@ -79,7 +79,13 @@ async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
     let starts = admin.list_offsets(OffsetAt::Earliest, &of, Isolation::Uncommitted).await?;
     let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
     let resource = ConfigResource::Topic(args.topic.clone());
-    let settings = admin.describe_configs(&resource, false).await?;
+    let settings = match admin.describe_configs(&resource, false).await {
+        Err(error) if error.code() == Some(wire::ErrorCode::TopicAuthorizationFailed) => {
+            output::warning("settings are not shown: that needs DescribeConfigs on the topic");
+            Default::default()
+        }
+        settings => settings?,
+    };
     let partition = |(index, found): (&i32, &client::PartitionMetadata)| {
         let key = TopicPartition::new(&args.topic, *index);
         PartitionRow {

@@ -31,7 +31,8 @@ pub(crate) struct TopicRow {
     pub(crate) partitions: usize,
     pub(crate) replicas: usize,
     pub(crate) under_replicated: usize,
-    pub(crate) bytes: i64,
+    /// `None` without the permission to describe the cluster.
+    pub(crate) bytes: Option<i64>,
     pub(crate) internal: bool,
     pub(crate) id: String,
 }
@@ -40,8 +41,16 @@ pub(crate) struct TopicRow {
 pub(crate) async fn gather(admin: &Admin, internal: bool) -> Result<Vec<TopicRow>, Failure> {
     let metadata = admin.topics(None).await?;
     let mut bytes: BTreeMap<String, i64> = BTreeMap::new();
+    let mut has_sizes = true;
     for broker in metadata.brokers.keys() {
-        for dir in admin.describe_log_dirs(*broker).await? {
+        let dirs = match admin.describe_log_dirs(*broker).await {
+            Err(error) if error.code() == Some(wire::ErrorCode::ClusterAuthorizationFailed) => {
+                has_sizes = false;
+                break;
+            }
+            dirs => dirs?,
+        };
+        for dir in dirs {
             for (partition, size) in dir.partitions {
                 *bytes.entry(partition.topic).or_default() += size;
             }
@@ -57,7 +66,7 @@ pub(crate) async fn gather(admin: &Admin, internal: bool) -> Result<Vec<TopicRow
             .values()
             .filter(|p| p.isr.len() < p.replicas.len())
             .count(),
-        bytes: bytes.get(name).copied().unwrap_or(0),
+        bytes: has_sizes.then(|| bytes.get(name).copied().unwrap_or(0)),
         internal: topic.is_internal,
         id: topic.id.to_string(),
     };
@@ -72,7 +81,7 @@ pub(crate) fn table(rows: &[TopicRow]) -> Table {
             row.name.clone(),
             row.partitions.to_string(),
             row.replicas.to_string(),
-            output::bytes(row.bytes),
+            row.bytes.map_or("?".to_owned(), output::bytes),
         ]);
     }
     table

@@ -87,6 +87,11 @@ impl Suite {
     /// Writes librdkafka's configuration, and the scripts of Kafka's distribution that it calls.
     pub(crate) fn prepare(&self, kafka: &Kafka, dir: &Path) -> Result<()> {
         fs::write(dir.join("test.conf"), "bootstrap.servers=localhost:9092\n")?;
+        // Test 0119 leaves only four seconds of its timeout for two runs of kafka-acls.
+        fs::write(
+            dir.join("slow.conf"),
+            "bootstrap.servers=localhost:9092\ntest.timeout.multiplier=4\n",
+        )?;
         fs::create_dir(dir.join("bin"))?;
         for (name, class) in [
             ("topics", "org.apache.kafka.tools.TopicCommand"),
@@ -124,7 +129,10 @@ impl Suite {
                 .args(["./test-runner", "-p1", "-L"])
                 .current_dir(built)
                 .env("LD_LIBRARY_PATH", "../src:../src-cpp")
-                .env("RDKAFKA_TEST_CONF", dir.join("test.conf"))
+                .env(
+                    "RDKAFKA_TEST_CONF",
+                    dir.join(if test == "0119" { "slow.conf" } else { "test.conf" }),
+                )
                 .env("KAFKA_PATH", dir)
                 .env("BROKERS", "localhost:9092")
                 .env("TEST_KAFKA_VERSION", KAFKA_VERSION)
