@@ -444,7 +444,6 @@ impl Laptop {
         });
         let inside: Vec<String> = inside.collect();
         let options = ClusterOptions {
-            security: client::ClientSecurity::default(),
             bootstrap: inside.clone(),
             client_id: "klamm-up".to_owned(),
             request_timeout: REQUEST_TIMEOUT,
