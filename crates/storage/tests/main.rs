@@ -10,3 +10,4 @@ mod harness;
 mod packing;
 mod recovery;
 mod tiering;
+mod transactions;

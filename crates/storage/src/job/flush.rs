@@ -95,6 +95,11 @@ impl FlushJob {
         for (path, file) in &self.logs {
             sync(disk, path, file.as_ref()).map_err(|error| failed(path, error))?;
         }
+        let has_aborts = |it: &IndexWrite| it.path.extension() == Some(name::TXN_INDEX.as_ref());
+        if !self.snapshots.is_empty() && self.indexes.iter().any(has_aborts) {
+            // A snapshot must not outlive the directory entry of a transaction index below it.
+            synced(disk.sync_dir(&self.dir)).map_err(|error| failed(&self.dir, error))?;
+        }
         for (offset, bytes) in &self.snapshots {
             let path = name::file(&self.dir, *offset, name::SNAPSHOT);
             disk.write_atomic(&path, bytes).map_err(|error| failed(&path, error))?;

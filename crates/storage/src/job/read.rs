@@ -288,6 +288,8 @@ pub struct AbortedTransaction {
     pub producer_id: i64,
     /// Its first offset.
     pub first_offset: Offset,
+    /// The offset of its marker.
+    pub last_offset: Offset,
 }
 
 /// Looks for aborted transactions in a range of offsets.
@@ -299,6 +301,17 @@ pub struct AbortedSearch {
 }
 
 impl AbortedSearch {
+    /// Narrows the search to the records below `end`.
+    #[must_use]
+    pub fn up_to(self, end: Offset) -> Self {
+        Self { to: self.to.min(end), ..self }
+    }
+
+    /// Whether [`Self::run`] reads no file.
+    pub fn is_in_memory(&self) -> bool {
+        self.indexes.iter().all(|(_, view)| view.is_in_memory())
+    }
+
     /// Blocks. Ascending by the offset of the marker.
     ///
     /// # Errors
@@ -306,19 +319,16 @@ impl AbortedSearch {
     pub fn run(self) -> Result<Vec<AbortedTransaction>, ReadError> {
         let mut found = Vec::new();
         for (path, view) in &self.indexes {
-            let entries =
-                view.all(&*self.disk, path).map_err(|error| ReadError::io(path, error))?;
-            for entry in entries {
-                if entry.last_offset >= self.from && entry.first_offset < self.to {
-                    found.push(AbortedTransaction {
-                        producer_id: entry.producer_id,
-                        first_offset: entry.first_offset,
-                    });
+            let is_done = view.scan_from(&*self.disk, path, self.from, |entry| {
+                let AbortedEntry { producer_id, first_offset, last_offset, .. } = entry;
+                if first_offset < self.to {
+                    found.push(AbortedTransaction { producer_id, first_offset, last_offset });
                 }
                 // Everything below this was stable by then: later markers end later transactions.
-                if entry.last_stable_offset >= self.to {
-                    return Ok(found);
-                }
+                entry.last_stable_offset >= self.to
+            });
+            if is_done.map_err(|error| ReadError::io(path, error))? {
+                break;
             }
         }
         Ok(found)

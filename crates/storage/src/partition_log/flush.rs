@@ -134,7 +134,7 @@ impl PartitionLog {
             for (kind, len, unwritten) in parts {
                 if unwritten.is_some() || (syncs_indexes && len > 0) {
                     let path = name::file(&self.dir, segment.base, kind);
-                    // Which transactions were aborted is read from there alone: no start builds it again.
+                    // Recovery replays only the aborts after the last producer snapshot.
                     let sync = syncs_indexes || kind == name::TXN_INDEX;
                     indexes.push(IndexWrite { path, unwritten, sync });
                 }

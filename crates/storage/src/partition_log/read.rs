@@ -77,11 +77,15 @@ impl PartitionLog {
 
     /// Aborted transactions that a read of `from..to` must name; `None` if the log knows of none.
     pub fn search_aborted(&self, from: Offset, to: Offset) -> Option<AbortedSearch> {
-        if self.segments.iter().all(|segment| segment.aborted.len() == 0) {
+        if from >= to {
             return None;
         }
-        let indexes = self.aborted_indexes(self.segment_of(from));
-        Some(AbortedSearch { disk: self.disk.clone(), indexes, from, to })
+        let first = self.segments.partition_point(|segment| segment.end <= from);
+        let segments = self.segments.range(first..).filter(|segment| segment.aborted.len() > 0);
+        let indexes: Vec<_> = segments
+            .map(|it| (name::file(&self.dir, it.base, name::TXN_INDEX), it.aborted.view_from(from)))
+            .collect();
+        (!indexes.is_empty()).then(|| AbortedSearch { disk: self.disk.clone(), indexes, from, to })
     }
 
     /// Where to look for aborted transactions that end in this segment or behind it.

@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use engine::Offset;
-use world::{Disk, File};
+use world::{Disk, File, OpenMode};
 
 use super::{Behind, PartitionLog};
 use crate::error::AppendError;
@@ -137,6 +137,7 @@ impl PartitionLog {
             let good = all.iter().take_while(|entry| entry.last_offset < end).count();
             segment.aborted.truncate(good);
         }
+        self.sync_transaction_indexes()?;
         self.state.truncate(end);
         self.give_compaction_up();
         self.tail.trim(0);
@@ -164,6 +165,19 @@ impl PartitionLog {
             (self.producers, self.unsynced.snapshots) = (loaded.producers, loaded.owed);
             self.producers.commit(self.state.high_watermark());
             self.producer_share.fit(&mut self.producers);
+        }
+        Ok(())
+    }
+
+    /// Must precede a producer snapshot, because recovery trusts the index entries below it.
+    fn sync_transaction_indexes(&self) -> io::Result<()> {
+        for segment in &self.segments {
+            let Some(unwritten) = segment.aborted.unwritten() else { continue };
+            let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
+            let file = self.disk.open(&path, OpenMode::Create)?;
+            unwritten.write(&*file)?;
+            file.sync_data()?;
+            self.disk.sync_dir(&self.dir)?;
         }
         Ok(())
     }

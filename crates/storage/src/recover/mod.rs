@@ -16,6 +16,7 @@
 //! | one segment: its tail walked, its indexes checked or rebuilt | `segment` |
 //! | what is in the folder; leftovers | `folder` |
 //! | the producers: a snapshot and a replay | `producers` |
+//! | the transaction indexes | `aborted` |
 
 use std::collections::VecDeque;
 use std::io;
@@ -33,6 +34,7 @@ use crate::partition_log::Parts;
 use crate::segment::scan::{Depth, Scan};
 use crate::segment::{Segment, name};
 
+mod aborted;
 mod folder;
 mod producers;
 mod segment;
@@ -179,6 +181,8 @@ pub(crate) fn open(mut opening: Opening<'_>) -> Result<(Parts, Recovered), OpenE
         .and_then(|()| {
             load_producers(opening.disk, &opening.dir, snapshots, &segments, opening.now_ms)
         })
+        .map_err(|source| failed(&opening.dir, source))?;
+    aborted::restore(&opening, &folder, &loaded, &mut segments)
         .map_err(|source| failed(&opening.dir, source))?;
     let state = LogState::new(start, end, opening.high_watermark);
     let mut producers = loaded.producers;

@@ -9,7 +9,7 @@ use engine::log::{Producers, snapshot};
 use wire::record::Header;
 use world::{Disk, OpenMode};
 
-use crate::segment::index::OffsetEntry;
+use crate::segment::index::{AbortedEntry, OffsetEntry};
 use crate::segment::lookup::Lookup;
 use crate::segment::scan::{Depth, Scan};
 use crate::segment::{Segment, name};
@@ -28,6 +28,8 @@ pub(crate) struct Loaded {
     /// Snapshots for the segments that begin beyond it, which a kill has kept from being written, or which are damaged: offset
     /// and content, ascending.
     pub owed: Vec<(Offset, Vec<u8>)>,
+    /// The aborts that the replay found, in log order.
+    pub aborted: Vec<AbortedEntry>,
 }
 
 /// Loads the newest snapshot of `snapshots` that can be read, and replays what the segments hold beyond
@@ -43,6 +45,7 @@ pub(crate) fn load_producers(
         producers: Producers::default(),
         from: segments.front().map_or(0, |first| first.base),
         owed: Vec::new(),
+        aborted: Vec::new(),
     };
     for offset in snapshots.iter().rev() {
         let path = name::file(dir, *offset, name::SNAPSHOT);
@@ -84,7 +87,9 @@ fn replay(
         walk(disk, dir, segment, position, |header, marker| {
             if header.base_offset >= loaded.from {
                 // When they came nobody knows: who copies old records writes old timestamps.
-                loaded.producers.apply(header, marker, now_ms);
+                let applied = loaded.producers.apply(header, marker, now_ms);
+                let ended = applied.and_then(|(_, ended)| ended);
+                loaded.aborted.extend(ended.filter(|it| it.is_abort).map(AbortedEntry::from));
             }
         })?;
     }

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use engine::{LeaderEpoch, Offset};
 use wire::record::Header;
@@ -15,7 +15,7 @@ use world::{File, OpenMode};
 use super::Opening;
 use super::folder::Folder;
 use crate::error::OpenError;
-use crate::segment::index::{AbortedEntry, Entries, Entry, OffsetEntry, TimeEntry, read_one};
+use crate::segment::index::{Entries, Entry, OffsetEntry, TimeEntry, read_one};
 use crate::segment::lookup::{Lookup, check_entry};
 use crate::segment::scan::{Depth, Ending, Scan};
 use crate::segment::{Segment, name};
@@ -96,9 +96,7 @@ pub(super) fn open(
     if let Some(problem) = reason {
         found.rebuilt.push((name::file(&opening.dir, base, name::INDEX), problem));
     }
-    if folder.indexes.contains(&(base, name::TXN_INDEX)) {
-        found.segment.aborted = aborted(opening, &found.segment).map_err(failed)?;
-    }
+
     Ok(found)
 }
 
@@ -239,16 +237,4 @@ fn first_timestamp(file: &dyn File) -> io::Result<Option<i64>> {
     file.read_exact_at(&mut bytes, 0)?;
     let parsed = Header::parse(&bytes).ok().map(|header| header.max_timestamp);
     Ok(parsed.filter(|timestamp| *timestamp >= 0))
-}
-
-/// The aborted transactions that end within the segment.
-fn aborted(opening: &Opening<'_>, segment: &Segment) -> io::Result<Entries<AbortedEntry>> {
-    let path: &Path = &name::file(&opening.dir, segment.base, name::TXN_INDEX);
-    let file = opening.disk.open(path, OpenMode::Read)?;
-    let len = usize::try_from(file.len()?).unwrap_or(0);
-    let count = first_not(len / AbortedEntry::LEN, |number| {
-        let entry: AbortedEntry = read_one(&*file, number)?;
-        Ok(entry.last_offset < segment.end)
-    })?;
-    Ok(Entries::on_disk(count, count * AbortedEntry::LEN < len))
 }

@@ -238,6 +238,13 @@ impl<T: Entry> Entries<T> {
         }
     }
 
+    /// A copy for a job that only needs the entries with a key of at least `key`.
+    pub(crate) fn view_from(&self, key: i64) -> EntriesView<T> {
+        let skipped = self.memory.partition_point(|entry| entry.key() < key);
+        let in_file = if skipped > 0 { 0 } else { self.first.min(self.written) };
+        EntriesView { in_file, memory: self.memory.range(skipped..).copied().collect() }
+    }
+
     /// A copy for a job.
     pub(crate) fn view(&self, with_memory: bool) -> EntriesView<T> {
         let memory = if with_memory { self.memory.iter().copied().collect() } else { Vec::new() };
@@ -302,6 +309,41 @@ impl<T: Entry> EntriesView<T> {
             }
         }
         Ok(found)
+    }
+
+    pub(crate) fn is_in_memory(&self) -> bool {
+        self.in_file == 0
+    }
+
+    /// Visits the entries with a key of at least `key` until `is_last` holds, and returns whether it did. Blocks.
+    pub(crate) fn scan_from(
+        &self,
+        disk: &dyn Disk,
+        path: &Path,
+        key: i64,
+        mut is_last: impl FnMut(T) -> bool,
+    ) -> io::Result<bool> {
+        const ENTRIES_PER_READ: usize = 512;
+        if self.in_file > 0 {
+            let file = disk.open(path, OpenMode::Read)?;
+            let (mut low, mut high) = (0, self.in_file);
+            while low < high {
+                let middle = low + (high - low) / 2;
+                if read_one::<T>(&*file, middle)?.key() < key {
+                    low = middle + 1;
+                } else {
+                    high = middle;
+                }
+            }
+            for first in (low..self.in_file).step_by(ENTRIES_PER_READ) {
+                let mut bytes = vec![0; ENTRIES_PER_READ.min(self.in_file - first) * T::LEN];
+                file.read_exact_at(&mut bytes, (first * T::LEN) as u64)?;
+                if bytes.chunks_exact(T::LEN).map(T::get).any(&mut is_last) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(self.memory.iter().copied().filter(|entry| entry.key() >= key).any(is_last))
     }
 
     /// All entries. Blocks.

@@ -139,6 +139,7 @@ impl BucketSegment {
         let told = |entry: &AbortedEntry| AbortedTransaction {
             producer_id: entry.producer_id,
             first_offset: entry.first_offset,
+            last_offset: entry.last_offset,
         };
         found.map(told).collect()
     }

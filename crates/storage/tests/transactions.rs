@@ -1,0 +1,76 @@
+//! The transaction index after crashes, truncation and corruption.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+use engine::LeaderEpoch;
+use engine::log::admit::Origin;
+use wire::record::{BatchBuilder, ControlType, EndMarker};
+
+use crate::harness::{House, NOW_MS, now, small};
+
+/// Appends transactions of one record and one marker each.
+fn append(house: &mut House, count: usize, kind: ControlType) {
+    for _ in 0..count {
+        let epoch = i16::try_from(house.log.state().end()).unwrap();
+        let mut batch = House::batch(&["value"], NOW_MS).producer(5, epoch, 0);
+        batch.transactional = true;
+        house.append(&batch);
+        let marker = EndMarker { kind, coordinator_epoch: 0 };
+        let marker = BatchBuilder::end_marker(5, epoch + 1, marker, NOW_MS);
+        house.log.admit(marker, Origin::Coordinator, LeaderEpoch(0), now()).unwrap();
+        house.log.write(now()).unwrap();
+    }
+}
+
+fn aborted(house: &House) -> usize {
+    house.log.search_aborted(0, i64::MAX).map_or(0, |search| search.run().unwrap().len())
+}
+
+#[test]
+fn unflushed_aborts_survive_a_kill() {
+    let mut house = House::new(small());
+    append(&mut house, 20, ControlType::Abort);
+    house.flush();
+    append(&mut house, 20, ControlType::Abort);
+    let (house, _) = house.kill().unwrap();
+    assert_eq!(aborted(&house), 40);
+    assert_eq!(aborted(&house.close().0), 40);
+}
+
+#[test]
+fn truncation_keeps_earlier_aborts_and_drops_later_ones_across_a_kill() {
+    for is_flushed in [false, true] {
+        let mut house = House::new(small());
+        append(&mut house, 40, ControlType::Abort);
+        if is_flushed {
+            house.flush();
+        }
+        house.dir.write_checkpoints(&[house.log.checkpoint_before_cut(60)]).unwrap();
+        house.log.truncate_to(60).unwrap();
+        append(&mut house, 10, ControlType::Commit);
+        assert_eq!(aborted(&house.kill().unwrap().0), 30);
+    }
+}
+
+#[test]
+fn a_malformed_index_is_rebuilt() {
+    for content in [&[0; 68][..], &[1; 5]] {
+        let mut house = House::new(small());
+        append(&mut house, 40, ControlType::Abort);
+        house.flush();
+        let path = house.folder().join("00000000000000000000.txnindex");
+        house.disk.write_atomic(&path, content).unwrap();
+        assert_eq!(aborted(&house.kill().unwrap().0), 40);
+    }
+}
+
+#[test]
+fn a_search_lists_only_the_aborts_of_the_returned_records() {
+    let mut house = House::new(small());
+    append(&mut house, 40, ControlType::Abort);
+    house.flush();
+    for from in (0..76).step_by(2) {
+        let found = house.log.search_aborted(from, 80).unwrap().up_to(from + 4).run().unwrap();
+        assert!(found.iter().map(|it| it.first_offset).eq([from, from + 2]), "{found:?}");
+    }
+}
