@@ -9,6 +9,7 @@ use engine::metadata::{
     FeatureProblem, ForgetBrokerError, LevelTooLow, ReassignError, SecurityError, UnknownBroker,
     UnregisterBrokerError, UpdateFeaturesError,
 };
+use engine::txn::TxnError;
 use storage::{AppendError, ReadError};
 use wire::ErrorCode;
 use wire::record::{BatchError, CompressError};
@@ -54,6 +55,7 @@ impl KafkaCode for SequenceError {
         match self {
             Self::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            Self::OpenTransaction { .. } => ErrorCode::InvalidTxnState,
             Self::StaleCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
         }
     }
@@ -68,6 +70,23 @@ impl KafkaCode for ReadError {
             // Told to whoever reads, where a storage error is tried again in silence.
             Self::Corrupt { .. } => ErrorCode::CorruptMessage,
             Self::Io { .. } => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl KafkaCode for TxnError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::InvalidId => ErrorCode::InvalidRequest,
+            Self::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
+            Self::UnknownProducer => ErrorCode::InvalidProducerIdMapping,
+            Self::Fenced => ErrorCode::ProducerFenced,
+            Self::InvalidState => ErrorCode::InvalidTxnState,
+            Self::NotAdded => ErrorCode::TransactionAbortable,
+            Self::Concurrent => ErrorCode::ConcurrentTransactions,
+            Self::TooManyPartitions => ErrorCode::PolicyViolation,
+            Self::OutOfMemory => ErrorCode::CoordinatorNotAvailable,
+            Self::NeedsProducerId => ErrorCode::CoordinatorLoadInProgress,
         }
     }
 }
@@ -191,6 +210,7 @@ impl KafkaCode for UpdateFeaturesError {
         match self.why {
             FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
             FeatureProblem::Unknown
+            | FeatureProblem::Transactions
             | FeatureProblem::Controller(_)
             | FeatureProblem::Secured
             | FeatureProblem::Broker { .. }

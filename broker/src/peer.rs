@@ -21,6 +21,8 @@ pub(crate) enum Purpose {
     Quorum,
     MetadataFetch,
     GroupLag,
+    /// Transaction markers and partition verification.
+    Transactions,
 }
 
 /// Connects to other nodes on behalf of this one.
@@ -49,6 +51,7 @@ impl PeerConnector {
             Purpose::Replication => format!("replica-{node}"),
             Purpose::Quorum => format!("klamm-quorum-{node}"),
             Purpose::MetadataFetch => format!("klamm-observer-{node}"),
+            Purpose::Transactions => format!("broker-{node}-txn"),
             Purpose::GroupLag => format!("broker-{node}-lag"),
         };
         let result =

@@ -160,6 +160,12 @@ codes! {
     OffsetFetchResponse { [] [topics partitions] [groups] [groups topics partitions] }
     OffsetDeleteResponse { [] [topics partitions] }
     InitProducerIdResponse { [] }
+    AddOffsetsToTxnResponse { [] }
+    EndTxnResponse { [] }
+    WriteTxnMarkersResponse { [markers topics partitions] no_throttle_time }
+    TxnOffsetCommitResponse { [topics partitions] }
+    DescribeTransactionsResponse { [transaction_states] }
+    ListTransactionsResponse { [] }
     DescribeLogDirsResponse { [] [results] }
     DescribeConfigsResponse { [results] }
     ApiVersionsResponse { [] }
@@ -208,6 +214,17 @@ codes! {
     AlterPartitionResponse { [] [topics partitions] }
     AllocateProducerIdsResponse { [] }
     CommitTierResponse { [] no_throttle_time }
+}
+
+impl Codes for wire::AddPartitionsToTxnResponse {
+    fn codes(&self) -> impl Iterator<Item = i16> {
+        let batched = self.results_by_transaction.iter().flat_map(|it| &it.topic_results);
+        let topics = batched.chain(&self.results_by_topic_v3_and_below);
+        let partitions = topics.flat_map(|topic| &topic.results_by_partition);
+        once(self.error_code).chain(partitions.map(|it| it.partition_error_code))
+    }
+
+    throttle_time!();
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The group coordinator: connects the engine's [`Groups`] to the runtime.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,12 @@ use crate::ids::PartitionId;
 
 impl From<engine::group::Effects> for Effects<Groups> {
     fn from(effects: engine::group::Effects) -> Self {
-        Self { records: effects.records, replies: effects.replies }
+        Self {
+            records: effects.records,
+            replies: effects.replies,
+            actions: Vec::new(),
+            producer: None,
+        }
     }
 }
 
@@ -26,6 +32,7 @@ impl CoordinatorShard for Groups {
     type Request = Request;
     type Reply = Reply;
     type Record = EncodedRecord;
+    type Action = Infallible;
     type ReplayError = RecordError;
 
     const TOPIC: &str = CONSUMER_OFFSETS;
@@ -39,8 +46,11 @@ impl CoordinatorShard for Groups {
         record.into_record(timestamp)
     }
 
-    fn replay(&mut self, record: &Record<'_>) -> Result<(), RecordError> {
-        EncodedRecord::read(record).map_or(Ok(()), |encoded| self.apply(&encoded))
+    fn replay(&mut self, record: &Record<'_>, pending: Option<i64>) -> Result<(), RecordError> {
+        EncodedRecord::read(record).map_or(Ok(()), |encoded| match pending {
+            Some(producer_id) => self.apply_pending(producer_id, &encoded),
+            None => self.apply(&encoded),
+        })
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects<Self> {

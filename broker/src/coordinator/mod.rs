@@ -7,6 +7,7 @@ mod group;
 mod load;
 mod runtime;
 mod state_machine;
+mod transaction;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use engine::metadata::CONSUMER_OFFSETS;
 use wire::ErrorCode;
 use world::Clock;
 
+use self::runtime::ActionHandler;
 use self::state_machine::CoordinatorShard;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
@@ -27,7 +29,8 @@ use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
 use crate::tier::Tiers;
 
-pub(crate) use runtime::CoordinatorRuntime;
+pub(crate) use runtime::{CoordinatorRuntime, Term};
+pub(crate) use state_machine::Effects;
 
 /// Why a group cannot be asked here and now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,12 +66,25 @@ pub(crate) struct Coordinator<S: CoordinatorShard> {
     tiers: Arc<Tiers>,
     /// The broker-wide memory budget of this kind of coordinator.
     pub(crate) memory: Allowance,
+    on_action: ActionHandler<S>,
     runtimes: RefCell<BTreeMap<PartitionId, Rc<CoordinatorRuntime<S>>>>,
 }
 
 impl<S: CoordinatorShard> Coordinator<S> {
-    pub(crate) fn new(replicas: Rc<ReplicaManager>, tiers: Arc<Tiers>, memory: Allowance) -> Self {
-        Self { replicas, tiers, memory, runtimes: RefCell::default() }
+    /// `on_action` must not call the coordinator synchronously.
+    pub(crate) fn new(
+        replicas: Rc<ReplicaManager>,
+        tiers: Arc<Tiers>,
+        memory: Allowance,
+        on_action: impl Fn(Term, S::Action) + 'static,
+    ) -> Self {
+        Self {
+            replicas,
+            tiers,
+            memory,
+            on_action: Rc::new(on_action),
+            runtimes: RefCell::default(),
+        }
     }
 
     /// The runtime of one partition of the internal topic, if this broker leads that; it starts to load
@@ -96,7 +112,13 @@ impl<S: CoordinatorShard> Coordinator<S> {
         if is_leader {
             let mut runtimes = self.runtimes.borrow_mut();
             runtimes.entry(id).or_insert_with(|| {
-                CoordinatorRuntime::start(&self.replicas, &self.tiers, &self.memory, id)
+                CoordinatorRuntime::start(
+                    &self.replicas,
+                    &self.tiers,
+                    &self.memory,
+                    &self.on_action,
+                    id,
+                )
             });
         } else if let Some(runtime) = self.runtimes.borrow_mut().remove(&id) {
             runtime.close();
@@ -159,9 +181,14 @@ impl<S: CoordinatorShard> Coordinator<S> {
 
 /// The partition of `__consumer_offsets` that keeps a group; `None` while there is no such topic.
 pub(crate) fn partition_of(state: &State, group: &str) -> Option<PartitionId> {
-    let topic = state.image.topic(CONSUMER_OFFSETS)?;
+    partition_for(state, CONSUMER_OFFSETS, group)
+}
+
+/// The partition of an internal topic that stores `key`; `None` while there is no such topic.
+pub(crate) fn partition_for(state: &State, topic: &str, key: &str) -> Option<PartitionId> {
+    let topic = state.image.topic(topic)?;
     let count = i32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)?;
-    let index = java_hash(group).checked_abs().unwrap_or(0) % count;
+    let index = java_hash(key).checked_abs().unwrap_or(0) % count;
     Some(PartitionId { topic: topic.id, index })
 }
 

@@ -13,6 +13,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use engine::group::Token;
 use engine::log::admit::Origin;
 use engine::{Now, Offset, TopicId};
@@ -33,12 +34,29 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 type CoordinatorResult<T> = Result<T, Unavailable>;
 
+/// Starts the actions of committed decisions.
+pub(super) type ActionHandler<S> = Rc<dyn Fn(Term, <S as CoordinatorShard>::Action)>;
+
+/// Identifies one loaded state of a partition. Actions must stop when it is dropped, because the next load restarts them.
+#[derive(Clone)]
+pub(crate) struct Term {
+    pub(crate) partition: PartitionId,
+    alive: Weak<()>,
+}
+
+impl Term {
+    pub(crate) fn is_current(&self) -> bool {
+        self.alive.strong_count() > 0
+    }
+}
+
 /// The coordinator of one partition that this broker leads.
 pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     id: PartitionId,
     replicas: Weak<ReplicaManager>,
     tiers: Arc<Tiers>,
     memory: Allowance,
+    on_action: ActionHandler<S>,
     /// `None` while loading.
     active: RefCell<Option<Active<S>>>,
     log: Cell<LoadState>,
@@ -66,6 +84,8 @@ struct Active<S: CoordinatorShard> {
     state: S,
     /// The state's share of the memory budget.
     held: Held,
+    /// Keeps the [`Term`] current.
+    alive: Rc<()>,
     next_token: u64,
     /// Requests that the state machine has not answered yet.
     open: BTreeMap<Token, oneshot::Sender<CoordinatorResult<S::Reply>>>,
@@ -83,6 +103,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         replicas: &Rc<ReplicaManager>,
         tiers: &Arc<Tiers>,
         memory: &Allowance,
+        on_action: &ActionHandler<S>,
         id: PartitionId,
     ) -> Rc<Self> {
         let runtime = Rc::new(Self {
@@ -90,6 +111,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             replicas: Rc::downgrade(replicas),
             tiers: Arc::clone(tiers),
             memory: memory.clone(),
+            on_action: Rc::clone(on_action),
             active: RefCell::new(None),
             log: Cell::new(LoadState::Unread),
             refused_since: Cell::new(None),
@@ -132,6 +154,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             Refused::Append(_)
             | Refused::Missing(_)
             | Refused::StorageLimit { .. }
+            | Refused::Unverified(_)
             | Refused::Copy => Unavailable::NotCoordinator,
         })
     }
@@ -157,6 +180,14 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         &self,
         request: S::Request,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
+        self.step(|state, token, now| state.on_request(token, request, now))
+    }
+
+    /// Runs an operation that may write records, and that replies to the token.
+    pub(crate) fn step(
+        &self,
+        step: impl FnOnce(&mut S, Token, Now) -> Effects<S>,
+    ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
         let replicas = self.replicas.upgrade().ok_or(Unavailable::NotCoordinator)?;
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
@@ -167,9 +198,29 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         active.next_token += 1;
         let (tell, told) = oneshot::channel();
         active.open.insert(token, tell);
-        let effects = active.state.on_request(token, request, now);
+        let effects = step(&mut active.state, token, now);
         self.execute(&replicas, active, effects);
         Ok(told)
+    }
+
+    /// Applies a transaction marker to the state and appends it. Completes once it is committed.
+    pub(crate) fn append_marker(
+        &self,
+        marker: BytesMut,
+        apply: impl FnOnce(&mut S),
+    ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
+        let replicas = self.replicas.upgrade().ok_or(Unavailable::NotCoordinator)?;
+        let mut active = self.active.borrow_mut();
+        let active = active.as_mut().ok_or_else(|| self.unavailable())?;
+        self.check_log(&replicas)?;
+        apply(&mut active.state);
+        let committed = replicas.route_append(self.id, marker, Origin::Coordinator, Acks::All);
+        let (sender, receiver) = oneshot::channel();
+        let send = Box::new(move |result| {
+            let _ = sender.send(result);
+        });
+        self.queue(active, Some(committed), send);
+        Ok(receiver)
     }
 
     /// Runs an operation that writes no records, and so needs no commit.
@@ -221,9 +272,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     /// Appends the records as one batch, and queues the replies behind it.
     fn execute(&self, replicas: &Rc<ReplicaManager>, active: &mut Active<S>, effects: Effects<S>) {
         active.held.keep(active.state.memory_bytes());
-        let Effects { records, replies } = effects;
+        let Effects { records, replies, actions, producer } = effects;
         let committed = (!records.is_empty()).then(|| {
             let mut batch = BatchBuilder::new(Codec::None);
+            if let Some(producer) = producer {
+                batch = batch.producer(producer.id, producer.epoch, -1);
+                batch.transactional = true;
+            }
             let timestamp = replicas.now().wall_ms;
             for record in records {
                 batch.push(&S::encode(record, timestamp));
@@ -232,7 +287,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             replicas.append(self.id, batch.finish(), Origin::Coordinator, Acks::All, tell);
             told
         });
-        if committed.is_some() || !replies.is_empty() {
+        if committed.is_some() || !replies.is_empty() || !actions.is_empty() {
+            let term = Term { partition: self.id, alive: Rc::downgrade(&active.alive) };
+            let on_action = Rc::clone(&self.on_action);
             let replies: Vec<_> = replies
                 .into_iter()
                 .filter_map(|(token, reply)| Some((active.open.remove(&token)?, reply)))
@@ -241,6 +298,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 for (tell, reply) in replies {
                     // The asker may have gone.
                     let _ = tell.send(committed.map(|()| reply));
+                }
+                if committed.is_ok() {
+                    for action in actions {
+                        on_action(term.clone(), action);
+                    }
                 }
             });
             self.queue(active, committed, send);
@@ -350,6 +412,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let mut active = Active {
             state,
             held: self.memory.hold(0),
+            alive: Rc::new(()),
             next_token: 0,
             open: BTreeMap::new(),
             releases: VecDeque::new(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use config::BrokerConfig;
 use engine::group::Token;
 use engine::log::LogConfig;
+use engine::txn::ProducerEpoch;
 use engine::{Now, TopicId};
 use wire::record::{NewRecord, Record};
 
@@ -13,6 +14,10 @@ use wire::record::{NewRecord, Record};
 pub(crate) struct Effects<S: CoordinatorShard> {
     pub(crate) records: Vec<S::Record>,
     pub(crate) replies: Vec<(Token, S::Reply)>,
+    /// Started together with the replies.
+    pub(crate) actions: Vec<S::Action>,
+    /// The producer whose transaction the records belong to.
+    pub(crate) producer: Option<ProducerEpoch>,
 }
 
 /// The state stored in one partition of an internal topic. Implementations do no I/O.
@@ -20,6 +25,8 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     type Request;
     type Reply;
     type Record;
+    /// Work outside the state machine that a committed decision requires.
+    type Action;
     type ReplayError: std::fmt::Display;
 
     /// The internal topic.
@@ -31,8 +38,13 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     fn empty(broker: &BrokerConfig, log: &LogConfig) -> Self;
     /// Converts a record for appending.
     fn encode(record: Self::Record, timestamp: i64) -> NewRecord;
-    /// Applies one record while loading.
-    fn replay(&mut self, record: &Record<'_>) -> Result<(), Self::ReplayError>;
+    /// Applies one record while loading. `pending` is the producer id if the record's transaction is still open.
+    /// Aborted records and markers are not replayed.
+    fn replay(
+        &mut self,
+        record: &Record<'_>,
+        pending: Option<i64>,
+    ) -> Result<(), Self::ReplayError>;
     /// The whole log has been replayed and is committed.
     fn on_loaded(&mut self, now: Now) -> Effects<Self>;
     /// Handles a request. Its reply may be part of the effects of a later call.

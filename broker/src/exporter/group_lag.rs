@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use client::admin::offsets::ONLY_MARKERS;
 use client::connection::Connection;
 use engine::group::{GroupState, Lag, Position, Progress, Readable};
 use engine::{BrokerId, Offset, TopicPartition};
@@ -201,8 +202,8 @@ impl GroupLag {
 #[derive(Debug, Default)]
 struct Logs {
     readable: BTreeMap<TopicPartition, Readable>,
-    /// When the first record from an offset on was written, if there is one.
-    written: BTreeMap<(TopicPartition, Offset), Option<i64>>,
+    /// When the first record from an offset on was written, as ListTimestamps reports it.
+    written: BTreeMap<(TopicPartition, Offset), i64>,
 }
 
 impl Logs {
@@ -241,7 +242,7 @@ impl Logs {
         for some in Vec::from_iter(unread).chunks(ASKED_AT_ONCE) {
             for (place, written) in some.iter().zip(timestamps(&connection, some).await?) {
                 if let Some(written) = written {
-                    self.written.insert(place.clone(), Some(written).filter(|at| *at >= 0));
+                    self.written.insert(place.clone(), written);
                 }
             }
         }
@@ -250,11 +251,11 @@ impl Logs {
 
     fn lag(&self, position: &Position) -> Option<Lag> {
         let log = *self.readable.get(&position.partition)?;
-        let written_at_ms = match position.unread(log) {
-            Some(from) => *self.written.get(&(position.partition.clone(), from))?,
-            None => None,
-        };
-        Some(position.lag(log, written_at_ms))
+        let Some(from) = position.unread(log) else { return Some(position.lag(log, None)) };
+        Some(match *self.written.get(&(position.partition.clone(), from))? {
+            ONLY_MARKERS => position.lag_before_markers(log),
+            at_ms => position.lag(log, (at_ms >= 0).then_some(at_ms)),
+        })
     }
 }
 
@@ -281,7 +282,7 @@ async fn offsets(
     Ok(found.map(|found| (found.error_code == 0).then_some(found.offset)).collect())
 }
 
-/// When the first record at each place or behind it was written, -1 if there is none; `None` where the leader refuses.
+/// When the first record at each place or behind it was written, negative if unknown; `None` where the leader refuses.
 async fn timestamps(
     connection: &Connection,
     places: &[(TopicPartition, Offset)],

@@ -41,6 +41,7 @@ pub(crate) struct Exporter {
     pub(crate) governor: Governor,
     pub(crate) fetch_memory: Allowance,
     pub(crate) group_memory: Allowance,
+    pub(crate) transaction_memory: Allowance,
     pub(crate) groups: Groups,
 }
 

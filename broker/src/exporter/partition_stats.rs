@@ -22,6 +22,15 @@ pub(super) struct PartitionStats {
     pub(super) damaged_logs: Vec<TopicPartition>,
     /// What is yet to be copied to the bucket.
     pub(super) backlog: Backlog,
+    pub(super) transactions: Vec<OpenTransaction>,
+}
+
+/// The oldest open transaction of a partition.
+#[derive(Clone, Debug)]
+pub(super) struct OpenTransaction {
+    pub(super) partition: TopicPartition,
+    pub(super) producer_id: i64,
+    pub(super) idle_ms: i64,
 }
 
 /// The logs of a topic's partitions.
@@ -66,6 +75,12 @@ impl PartitionStats {
         let (bytes, segments) = (log.size_bytes(), log.segment_count());
         let logs = Logs { bytes, segments, start, end };
         self.topics.entry(partition.counted_as).or_default().add(logs);
+        if let Some((_, producer_id)) = log.producers().open_transactions().next()
+            && let Some(producer) = log.producers().get(producer_id)
+        {
+            let (partition, idle_ms) = (partition.name().clone(), now.wall_ms - producer.seen_ms);
+            self.transactions.push(OpenTransaction { partition, producer_id, idle_ms });
+        }
         if tier::copies(partition) {
             let since_ms = log.here_alone_since_ms();
             let open_max_ms = partition.settings.copy_lag_max_ms;
@@ -88,6 +103,7 @@ impl PartitionStats {
         self.offline_logs.extend(other.offline_logs);
         self.damaged_logs.extend(other.damaged_logs);
         self.backlog.add(other.backlog);
+        self.transactions.extend(other.transactions);
     }
 }
 

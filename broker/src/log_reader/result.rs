@@ -215,10 +215,14 @@ impl LogReadResult {
         index: i32,
         committed: bool,
     ) -> PartitionData {
-        let aborted = match self.aborted.take() {
+        let aborted = match self.aborted.take().filter(|_| self.bytes > 0) {
             Some(search) => {
-                let found =
-                    blocking(&*replicas.node.world.tasks, Pool::Read, move || search.run()).await;
+                let search = search.up_to(self.next());
+                let found = if search.is_in_memory() {
+                    search.run()
+                } else {
+                    blocking(&*replicas.node.world.tasks, Pool::Read, move || search.run()).await
+                };
                 found.unwrap_or_else(|error| {
                     // Without them, the consumer would take what was aborted for committed.
                     self.records = Records::EMPTY;

@@ -384,6 +384,7 @@ impl Partition {
     /// Everything below `to` is safe: acknowledge it and let it be read.
     pub(crate) fn commit(&mut self, to: Offset) {
         let before = self.log.state().high_watermark();
+        let stable = self.log.last_stable_offset();
         let moved = self.log.advance_high_watermark(to);
         let watermark = self.log.state().high_watermark();
         acknowledge(&mut self.acks, watermark, self.log.state().start());
@@ -391,6 +392,10 @@ impl Partition {
             // Whoever reads from a follower waits until that knows.
             self.followers.tell(self.id, self.settings.has_far_readers);
             match self.uncommitted.committed(before, watermark) {
+                // A marker releases earlier records, whose size is unknown.
+                Some(_) if stable < before && stable < self.log.last_stable_offset() => {
+                    self.readers.wake_all();
+                }
                 Some(bytes) => self.readers.credit(bytes),
                 // That is worth a look.
                 None => self.readers.wake_all(),
@@ -564,6 +569,9 @@ pub(crate) enum Refused {
         /// Why old segments do not go to the bucket, if they should.
         bucket: Option<String>,
     },
+    /// The transaction coordinator did not confirm that the partition is part of the transaction.
+    #[error("cannot verify the transaction: {}", .0.name())]
+    Unverified(ErrorCode),
     /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
     Copy,
@@ -580,6 +588,10 @@ impl KafkaCode for Refused {
             // Retriable: the client tries again, and finds room once retention has made some.
             Self::StorageLimit { .. } => ErrorCode::KafkaStorageError,
             Self::Copy => ErrorCode::PolicyViolation,
+            Self::Unverified(ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
+            // As in Kafka: not all producers retry a coordinator's errors in a Produce response.
+            Self::Unverified(code) if code.is_retriable() => ErrorCode::NotEnoughReplicas,
+            Self::Unverified(code) => *code,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::{ReplicaSelector, TopicConfig};
 use engine::TopicId;
+use engine::metadata::TRANSACTION_STATE;
 use engine::metadata::{Resource, Topic, is_internal};
 
 use super::ReplicaManager;
@@ -74,7 +75,11 @@ fn resolved(state: &State, topic: &Topic) -> TopicConfig {
     let mut overrides = state.image.config(&Resource::Topic(Arc::clone(&topic.name)));
     let has_bucket = state.settings.broker.tier_bucket.is_some();
     let may_copy = state.image.check_tiers().is_ok() && !state.image.is_copy();
-    if is_internal(&topic.name) && has_bucket && may_copy {
+    if &*topic.name == TRANSACTION_STATE {
+        // Restored producer epochs could be older than those in the partitions, which would reject their producers.
+        Arc::make_mut(&mut overrides)
+            .insert("remote.storage.enable".to_owned(), "false".to_owned());
+    } else if is_internal(&topic.name) && has_bucket && may_copy {
         let overrides = Arc::make_mut(&mut overrides);
         for (key, value) in INTERNAL_TIERING {
             overrides.entry(key.to_owned()).or_insert_with(|| value.to_owned());

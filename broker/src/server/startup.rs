@@ -82,6 +82,10 @@ pub(super) async fn begin(
     let builder = ShardBuilder {
         checkpoints: Arc::new(Checkpoints::new(Arc::clone(&logs), replicas.clone())),
         group_memory: Allowance::new(member_budget(&node.state().settings.broker, &*world.disk)),
+        transaction_memory: Allowance::new(member_budget(
+            &node.state().settings.broker,
+            &*world.disk,
+        )),
         throttles: Arc::default(),
         logs,
         membership,
@@ -219,6 +223,7 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         governor: server.governor.clone(),
         fetch_memory: server.apis.fetch_memory.clone(),
         groups: Groups::default(),
+        transaction_memory: builder.transaction_memory.clone(),
         controller,
         logs,
         tiers,

@@ -4,6 +4,7 @@
 
 pub(crate) mod groups;
 mod thread;
+pub(crate) mod transactions;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,9 +14,10 @@ use std::sync::Arc;
 use config::BrokerConfig;
 use engine::TopicId;
 use engine::group::Groups;
-use engine::metadata::CONSUMER_OFFSETS;
+use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use engine::session::{FetchSessions, SessionConfig};
 
+use self::transactions::TransactionServices;
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::coordinator::Coordinator;
@@ -41,6 +43,7 @@ pub(crate) struct ShardBuilder {
     pub(crate) controller: Arc<ActiveController>,
     pub(crate) tiers: Arc<Tiers>,
     pub(crate) group_memory: Allowance,
+    pub(crate) transaction_memory: Allowance,
     pub(crate) shards: Router<Shard>,
     pub(crate) replicas: Router<ReplicaManager>,
 }
@@ -70,7 +73,18 @@ impl ShardBuilder {
                 self.controller,
             ));
             Shard {
-                coordinator: Coordinator::new(Rc::clone(&replicas), self.tiers, self.group_memory),
+                transactions: TransactionServices::new(
+                    shard,
+                    &replicas,
+                    &self.tiers,
+                    self.transaction_memory,
+                ),
+                coordinator: Coordinator::new(
+                    Rc::clone(&replicas),
+                    self.tiers,
+                    self.group_memory,
+                    |_, _| {},
+                ),
                 replication: Replication::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
                 tracer: Tracer::new(&*replicas.node.world.dice, broker),
                 scratch: Rc::new(RefCell::new(vec![0; crate::net::SCRATCH_BYTES])),
@@ -89,6 +103,7 @@ impl ShardBuilder {
 pub(crate) struct Shard {
     pub(crate) replicas: Rc<ReplicaManager>,
     pub(crate) coordinator: Coordinator<Groups>,
+    pub(crate) transactions: TransactionServices,
     replication: Replication,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
@@ -121,15 +136,17 @@ impl Shard {
 
 impl PartitionListener for Shard {
     fn on_changed(&self, partition: &PartitionRef) {
-        let (id, key, is_leader, is_offsets) = {
+        let (id, key, is_leader, topic) = {
             let partition = partition.borrow();
-            let is_offsets = &*partition.name().topic == CONSUMER_OFFSETS;
-            (partition.id, partition.fetcher_key(), partition.is_leader(), is_offsets)
+            let topic = Arc::clone(&partition.name().topic);
+            (partition.id, partition.fetcher_key(), partition.is_leader(), topic)
         };
         self.replication.assign(partition, key);
         begin_behind(&self.remote_log, partition);
-        if is_offsets {
-            self.coordinator.follow_leadership(id, is_leader);
+        match &*topic {
+            CONSUMER_OFFSETS => self.coordinator.follow_leadership(id, is_leader),
+            TRANSACTION_STATE => self.transactions.coordinator.follow_leadership(id, is_leader),
+            _ => {}
         }
     }
 
@@ -137,6 +154,7 @@ impl PartitionListener for Shard {
         let id = partition.borrow().id;
         self.replication.assign(partition, None);
         self.coordinator.follow_leadership(id, false);
+        self.transactions.coordinator.follow_leadership(id, false);
     }
 
     fn on_truncated(&self, id: PartitionId) {

@@ -137,6 +137,7 @@ async fn live_shard(
     }
     drain(&shard, &connections, &mut inbox).await;
     shard.coordinator.close();
+    shard.transactions.coordinator.close();
     shard.replication.close();
     let _ = closed.send(shard.replicas.close().await);
 }

@@ -33,9 +33,9 @@ async fn finalized(peer: &mut Peer) -> (i16, i64) {
         ..Default::default()
     };
     let answer = peer.ask(hello, 5).await;
-    let [supported] = &answer.supported_features[..] else { panic!("one: {answer:?}") };
+    let [supported, _] = &answer.supported_features[..] else { panic!("two: {answer:?}") };
     assert_eq!((&*supported.name, supported.min_version, supported.max_version), (NAME, 1, NEWEST));
-    let [only] = &answer.finalized_features[..] else { panic!("one: {answer:?}") };
+    let [only, _] = &answer.finalized_features[..] else { panic!("two: {answer:?}") };
     assert_eq!((&*only.name, only.min_version_level), (NAME, only.max_version_level));
     (only.max_version_level, answer.finalized_features_epoch)
 }

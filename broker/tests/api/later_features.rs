@@ -6,7 +6,7 @@ use wire::offset_fetch::request::OffsetFetchRequestGroup;
 use wire::record::{BatchBuilder, Codec, NewRecord};
 use wire::{
     ApiKey, ApiVersionsRequest, DescribeConfigsRequest, DescribeLogDirsRequest, FetchRequest,
-    FindCoordinatorRequest, InitProducerIdRequest, OffsetFetchRequest,
+    FindCoordinatorRequest, OffsetFetchRequest,
 };
 
 use crate::exchange::{public_keys, text, versions, with_broker};
@@ -21,14 +21,16 @@ fn hello() -> ApiVersionsRequest {
 }
 
 #[test]
-fn no_feature_of_kafka_is_supported_or_finalized() {
+fn only_implemented_features_are_supported_and_finalized() {
     with_broker(async |peer| {
         for version in 3..=5 {
             let answer = peer.ask(hello(), version).await;
             let supported = answer.supported_features.iter().map(|it| &*it.name);
             let finalized = answer.finalized_features.iter().map(|it| &*it.name);
-            assert!(supported.eq(["klamm.metadata.version"]));
-            assert!(finalized.eq(["klamm.metadata.version"]));
+            let names = ["klamm.metadata.version", "transaction.version"];
+            // Version 3 cannot express a feature whose lowest level is 0.
+            assert!(supported.eq(names.into_iter().take(if version < 4 { 1 } else { 2 })));
+            assert!(finalized.eq(names));
             assert!(!answer.zk_migration_ready);
         }
     });
@@ -39,36 +41,11 @@ fn what_is_not_served_is_not_advertised() {
     with_broker(async |peer| {
         let answer = peer.ask(hello(), 5).await;
         let told: Vec<i16> = answer.api_keys.iter().map(|one| one.api_key).collect();
-        for later in [
-            ApiKey::AddPartitionsToTxn,
-            ApiKey::EndTxn,
-            ApiKey::ConsumerGroupHeartbeat,
-            ApiKey::ShareFetch,
-            ApiKey::GetTelemetrySubscriptions,
-        ] {
+        for later in
+            [ApiKey::ConsumerGroupHeartbeat, ApiKey::ShareFetch, ApiKey::GetTelemetrySubscriptions]
+        {
             assert!(public_keys().any(|key| key == later));
             assert!(!told.contains(&later.number()), "{later}");
-        }
-    });
-}
-
-#[test]
-fn transactions_are_refused_so_that_a_client_fails_at_once() {
-    with_broker(async |peer| {
-        for version in versions::<InitProducerIdRequest>() {
-            let transactional_id = Some(text("orders"));
-            let request = InitProducerIdRequest {
-                transactional_id,
-                transaction_timeout_ms: 1000,
-                ..Default::default()
-            };
-            let answer = peer.ask(request, version).await;
-            assert_eq!((answer.error_code, answer.producer_id), (53, -1));
-        }
-        for version in 1..=6 {
-            let found = peer.coordinator("orders", 1, version).await;
-            assert_eq!((found.error_code, found.node_id, found.port), (53, -1, -1));
-            assert!(found.error_message.is_some_and(|message| message.contains("transactions")));
         }
     });
 }

@@ -74,7 +74,8 @@ struct Inner {
     /// By `host:port`.
     connections: RefCell<BTreeMap<String, Connection>>,
     metadata: RefCell<ClusterMetadata>,
-    coordinators: RefCell<BTreeMap<String, i32>>,
+    /// By key type and key.
+    coordinators: RefCell<BTreeMap<(i8, String), i32>>,
     /// Whether anybody ever answered: before that, silence is final.
     was_reached: Cell<bool>,
     observer: OnceCell<Observer>,
@@ -436,19 +437,32 @@ impl Cluster {
     /// # Errors
     /// When it cannot be told at present.
     pub async fn coordinator(&self, group: &str) -> Result<i32, Error> {
-        if let Some(known) = self.inner.coordinators.borrow().get(group) {
+        self.find_coordinator(0, "group", group).await
+    }
+
+    /// The coordinator of a transactional id, from the cache if possible.
+    ///
+    /// # Errors
+    /// If there is none, or transactions are disabled.
+    pub async fn transaction_coordinator(&self, id: &str) -> Result<i32, Error> {
+        self.find_coordinator(1, "transactional id", id).await
+    }
+
+    async fn find_coordinator(&self, key_type: i8, noun: &str, name: &str) -> Result<i32, Error> {
+        let cache_key = (key_type, name.to_owned());
+        if let Some(known) = self.inner.coordinators.borrow().get(&cache_key) {
             return Ok(*known);
         }
         let connection = self.any().await?;
         let version = connection.version::<FindCoordinatorRequest>(i16::MAX)?;
-        let key = Str::from(group);
+        let key = Str::from(name);
         let body = if version >= 4 {
-            FindCoordinatorRequest { coordinator_keys: vec![key], ..Default::default() }
+            FindCoordinatorRequest { key_type, coordinator_keys: vec![key], ..Default::default() }
         } else {
-            FindCoordinatorRequest { key, ..Default::default() }
+            FindCoordinatorRequest { key_type, key, ..Default::default() }
         };
         let answer = connection.ask_at(&body, version, self.inner.options.request_timeout).await?;
-        let about = || format!("the coordinator of group {group}");
+        let about = || format!("the coordinator of {noun} {name}");
         let (code, message, id) = match answer.coordinators.first() {
             Some(found) => (found.error_code, found.error_message.as_ref(), found.node_id),
             None => (answer.error_code, answer.error_message.as_ref(), answer.node_id),
@@ -458,7 +472,7 @@ impl Cluster {
         if coordinators.len() >= COORDINATORS_MAX {
             coordinators.clear();
         }
-        coordinators.insert(group.to_owned(), id);
+        coordinators.insert(cache_key, id);
         Ok(id)
     }
 }

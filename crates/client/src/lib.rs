@@ -10,7 +10,7 @@
 //! machine. Values are not `Send`: a client lives on the shard (or the current-thread runtime with a
 //! `LocalSet`) that made it, and so do the tasks that it starts there.
 //!
-//! What is absent: transactions and the group protocol of KIP-848.
+//! What is absent: the group protocol of KIP-848.
 
 pub mod admin;
 pub mod assignor;
@@ -25,6 +25,7 @@ pub mod metadata;
 pub mod partitioner;
 pub mod producer;
 pub mod trace;
+pub mod transactional;
 
 pub use admin::Admin;
 pub use auth::ClientSecurity;
@@ -34,6 +35,7 @@ pub use error::Error;
 pub use membership::{GroupConsumer, GroupOptions};
 pub use metadata::{Broker, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub use producer::{Acks, Delivered, Producer, ProducerOptions, ProducerRecord};
+pub use transactional::{TransactionOptions, TransactionalProducer};
 pub use wire::Uuid;
 
 /// A partition by its topic's name.

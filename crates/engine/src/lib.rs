@@ -21,6 +21,7 @@ pub mod security;
 pub mod session;
 pub mod sessions;
 pub mod tier;
+pub mod txn;
 
 pub use ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 pub use now::Now;

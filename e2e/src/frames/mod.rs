@@ -14,6 +14,7 @@ pub mod record;
 pub mod samples;
 pub mod security_samples;
 pub mod send;
+mod transaction_samples;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;

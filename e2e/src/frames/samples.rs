@@ -12,9 +12,9 @@ use wire::*;
 use super::Frame;
 
 /// The topic that requests are about, and one that comes and goes.
-const TOPIC: &str = "orders";
+pub(super) const TOPIC: &str = "orders";
 const SCRATCH: &str = "scratch";
-const GROUP: &str = "inventory-service";
+pub(super) const GROUP: &str = "inventory-service";
 const MEMBER: &str = "member-1-2f0c";
 const AUTHOR: &str = "wire";
 
@@ -32,6 +32,7 @@ pub fn all(id: Uuid) -> Result<Vec<Frame>> {
     replicas(&mut frames)?;
     settings(&mut frames)?;
     administration(&mut frames)?;
+    super::transaction_samples::add_all(&mut frames, id)?;
     Ok(frames)
 }
 
@@ -55,11 +56,11 @@ pub(super) fn add<R: Request<Response: std::fmt::Debug>>(
 }
 
 /// `value` where the version has the field.
-fn since<T: Default>(has: bool, value: T) -> T {
+pub(super) fn since<T: Default>(has: bool, value: T) -> T {
     if has { value } else { T::default() }
 }
 
-fn text(text: &'static str) -> Str {
+pub(super) fn text(text: &'static str) -> Str {
     Str::from_static(text)
 }
 

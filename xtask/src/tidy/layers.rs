@@ -41,7 +41,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("fuzz", &["auth", "wire"]),
     ("wire-oracle", &["wire"]),
     ("e2e", &["auth", "client", "crds", "wire", "world", "storage", "engine", "config"]),
-    ("bench", &["wire", "e2e"]),
+    ("bench", &["client", "world", "wire", "e2e"]),
     ("xtask", &["crds", "config", "wire"]),
 ];
 

@@ -8,6 +8,7 @@ mod cluster;
 mod groups;
 mod partitions;
 mod topics;
+mod transactions;
 
 use wire::acl::ResourceType;
 use wire::{ErrorCode, Request};

@@ -52,11 +52,13 @@ fn producers(
     let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
     let states = partition.log.producers().iter().filter_map(|(producer_id, producer)| {
+        // A marker with a new epoch leaves no batch.
+        let marker_ms = (producer.coordinator_epoch >= 0).then_some(producer.seen_ms);
         Some(ProducerState {
             producer_id,
             producer_epoch: producer.epoch.into(),
             last_sequence: producer.last_sequence(),
-            last_timestamp: producer.batches().last()?.timestamp,
+            last_timestamp: producer.batches().last().map(|it| it.timestamp).or(marker_ms)?,
             coordinator_epoch: producer.coordinator_epoch,
             current_txn_start_offset: producer.transaction_first_offset.unwrap_or(-1),
             ..Default::default()

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use client::admin::offsets::ONLY_MARKERS;
 use engine::LeaderEpoch;
 use futures_util::{StreamExt, stream};
 use storage::{TimestampFound, TimestampQuery, TimestampSearch};
@@ -95,6 +96,8 @@ enum Found {
         visible_end: i64,
         /// Whether there is nothing beyond that which the asker might have been told of (KIP-207).
         is_whole: bool,
+        /// The timestamp to report if there is no such record.
+        absent: i64,
     },
 }
 
@@ -218,7 +221,11 @@ fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Result<
             let tier = partition.settings.tier.filter(|_| start < local_start);
             let tiered = tier.map(|tier| tier::Question { tier, query, start, local_start });
             let search = Box::new(log.search_timestamp(query));
-            Found::Search { id, search, tiered, visible_end, is_whole }
+            let absent = match query {
+                TimestampQuery::From(from) if from.max(start) < visible_end => ONLY_MARKERS,
+                _ => -1,
+            };
+            Found::Search { id, search, tiered, visible_end, is_whole, absent }
         }
     })
 }
@@ -231,10 +238,10 @@ fn at(partition: &Partition, offset: i64) -> Found {
 }
 
 async fn settle(call: &RequestContext, found: Found) -> Result<Offset, ErrorCode> {
-    let (id, search, tiered, visible_end, is_whole) = match found {
+    let (id, search, tiered, visible_end, is_whole, absent) = match found {
         Found::Here(offset) => return Ok(offset),
-        Found::Search { id, search, tiered, visible_end, is_whole } => {
-            (id, search, tiered, visible_end, is_whole)
+        Found::Search { id, search, tiered, visible_end, is_whole, absent } => {
+            (id, search, tiered, visible_end, is_whole, absent)
         }
     };
     let in_bucket = match tiered {
@@ -255,7 +262,7 @@ async fn settle(call: &RequestContext, found: Found) -> Result<Offset, ErrorCode
         Some(TimestampFound { timestamp, offset, leader_epoch }) => {
             Ok(Offset { timestamp, offset, leader_epoch })
         }
-        None if is_whole => Ok(Offset::NONE),
+        None if is_whole => Ok(Offset { timestamp: absent, ..Offset::NONE }),
         None => Err(ErrorCode::OffsetNotAvailable),
     }
 }

@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use engine::log::AdmitError;
 use engine::log::admit::Origin;
 use engine::metadata::is_internal;
+use engine::txn::ProducerEpoch;
 use storage::AppendError;
 use tokio::sync::oneshot;
 use wire::acl::{Operation, ResourceType};
@@ -23,16 +24,20 @@ use wire::visit::produce::Produce;
 use wire::{ErrorCode, ProduceResponse, Str, Uuid};
 
 use super::super::context::RequestContext;
+use super::super::txn::compatible;
 use super::super::{Body, number, reject, text};
 use super::leader_hint::Leaders;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::net::Reply;
 use crate::partition::{Acks, AppendOutcome, Missing, Refused};
+use crate::shard::transactions::{self, Writer};
 
 /// Answers name leaders from here on (KIP-951).
 const HINTS_SINCE: i16 = 10;
 
+/// From this version on, a transactional producer sends no AddPartitionsToTxn (KIP-890).
+const IMPLICIT_ADD_SINCE: i16 = 12;
 /// The first version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 /// A request's timeout is for replication. A leader that is the only in-sync replica gets at least this long for its own disk.
@@ -117,7 +122,7 @@ fn begin(call: &RequestContext, body: Body) -> Result<Begun, String> {
     let (acks, timeout_ms, wanted) = read(call, &frame, at)?;
     let mut parts = Vec::with_capacity(wanted.len());
     let (mut cut, frame_bytes) = (0, frame.len());
-    for Wanted { name, id, index, records, target, is_replicated } in wanted {
+    for Wanted { name, id, index, records, target, is_replicated, writer } in wanted {
         let sent = match (target, records) {
             (Err(code), _) => Err((code, None)),
             (Ok(_), None) => {
@@ -127,7 +132,7 @@ fn begin(call: &RequestContext, body: Body) -> Result<Begun, String> {
                 let _before = frame.split_to(range.start - cut);
                 let batch = storage::detached(frame.split_to(range.len()), frame_bytes);
                 cut = range.end;
-                Ok(append(call, target, batch, acks))
+                Ok(append(call, target, writer, batch, acks))
             }
         };
         parts.push(Part { name, id, index, is_replicated, sent });
@@ -141,6 +146,8 @@ struct Wanted {
     id: Uuid,
     index: i32,
     records: Option<Range<usize>>,
+    /// Set for a transactional batch.
+    writer: Option<Writer>,
     is_replicated: bool,
     target: Result<PartitionId, ErrorCode>,
 }
@@ -155,6 +162,7 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
         .is_none_or(|id| call.allows(Operation::Write, ResourceType::TransactionalId, id));
     let may_write = |topic: &str| call.allows(Operation::Write, ResourceType::Topic, topic);
     let mut awaited = call.context.awaited.borrow_mut();
+    let transactional_id = request.transactional_id.map(Str::from);
     let wanted = request
         .partitions()
         .map(|partition| {
@@ -164,6 +172,17 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
             };
             let records = partition.records.as_ref();
             let header = records.and_then(|records| Header::parse(&frame[records.clone()]).ok());
+            let transactional = header.filter(Header::is_transactional);
+            let writer = transactional.and_then(|header| {
+                Some(Writer {
+                    transactional_id: transactional_id.clone()?,
+                    producer: ProducerEpoch {
+                        id: header.producer_id,
+                        epoch: header.producer_epoch,
+                    },
+                    adds_partition: call.version >= IMPLICIT_ADD_SINCE,
+                })
+            });
             let target = match topic {
                 _ if !may_transact => Err(ErrorCode::TransactionalIdAuthorizationFailed),
                 Some(topic) if !may_write(&topic.name) => Err(ErrorCode::TopicAuthorizationFailed),
@@ -171,10 +190,8 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                     Err(ErrorCode::TopicAuthorizationFailed)
                 }
                 _ if !valid_acks => Err(ErrorCode::InvalidRequiredAcks),
-                // Transactions arrive later; until then no client can have begun one, and nobody could end it.
-                _ if request.transactional_id.is_some()
-                    || header.is_some_and(|header| header.is_transactional()) =>
-                {
+                // Kafka's error for a transactional batch without a transactional id.
+                _ if transactional.is_some() && writer.is_none() => {
                     Err(ErrorCode::TransactionalIdAuthorizationFailed)
                 }
                 None if id.is_zero() => Err(ErrorCode::UnknownTopicOrPartition),
@@ -205,6 +222,7 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                 id,
                 index,
                 records: partition.records,
+                writer,
                 target,
             }
         })
@@ -215,11 +233,15 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
 fn append(
     call: &RequestContext,
     target: PartitionId,
+    writer: Option<Writer>,
     batch: BytesMut,
     acks: i16,
 ) -> oneshot::Receiver<AppendOutcome> {
     let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-    call.replicas().route_append(target, batch, Origin::Client, acks)
+    match writer {
+        Some(writer) => transactions::append(call.shard(), target, writer, batch, acks),
+        None => call.replicas().route_append(target, batch, Origin::Client, acks),
+    }
 }
 
 async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {
@@ -248,6 +270,7 @@ async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Dura
             }
         }
         if partition.error_code != 0 {
+            partition.error_code = compatible(&call, partition.error_code);
             failure = ErrorCode::from_number(partition.error_code);
         }
         if call.version >= HINTS_SINCE

@@ -1,14 +1,15 @@
-//! Answers ApiKey 10, FindCoordinator: which broker keeps a group. The first question of all creates
-//! the internal topic that groups are kept in.
+//! Answers ApiKey 10, FindCoordinator: which broker coordinates a group or a transactional id. The first request
+//! of each kind creates its internal topic.
 
-use engine::metadata::CONSUMER_OFFSETS;
+use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use wire::find_coordinator::response::Coordinator;
 use wire::{ErrorCode, FindCoordinatorRequest, FindCoordinatorResponse, Str};
 
 use super::super::context::RequestContext;
 use super::super::number;
 use super::super::topics::auto_create;
-use crate::coordinator::partition_of;
+use crate::coordinator::partition_for;
+use crate::ids::PartitionId;
 
 /// Many keys in one request, from here on (KIP-699).
 const BATCHED_SINCE: i16 = 4;
@@ -64,11 +65,16 @@ fn answer(key: Str, found: Found) -> Coordinator {
 
 async fn find(call: &RequestContext, key_type: i8, key: &str) -> Found {
     match key_type {
-        GROUP => find_group(call, key).await,
+        GROUP => find_leader(call, CONSUMER_OFFSETS, key).await,
+        TRANSACTION if call.state().image.has_transactions() => {
+            find_leader(call, TRANSACTION_STATE, key).await
+        }
+        // Not retriable, so that a producer fails at once.
         TRANSACTION => Err((
-            // Not retriable: a producer fails at once instead of asking for ever.
-            ErrorCode::TransactionalIdAuthorizationFailed,
-            "transactions are not available in this version".to_owned(),
+            ErrorCode::UnsupportedVersion,
+            "transactions require transaction.version 1 or later; hint: upgrade all brokers, then \
+             run `klamm cluster finalize`"
+                .to_owned(),
         )),
         other => {
             Err((ErrorCode::InvalidRequest, format!("unsupported coordinator key type {other}")))
@@ -76,19 +82,27 @@ async fn find(call: &RequestContext, key_type: i8, key: &str) -> Found {
     }
 }
 
-async fn find_group(call: &RequestContext, group: &str) -> Found {
-    if partition_of(&call.state(), group).is_none() {
-        create_offsets_topic(call).await?;
+/// The partition of an internal topic that stores `key`. Creates the topic if needed.
+pub(in crate::api) async fn coordinator_partition(
+    call: &RequestContext,
+    topic: &str,
+    key: &str,
+) -> Result<PartitionId, (ErrorCode, String)> {
+    if call.state().image.topic(topic).is_none() {
+        create_topic(call, topic).await?;
     }
+    partition_for(&call.state(), topic, key)
+        .ok_or_else(|| (ErrorCode::CoordinatorNotAvailable, format!("{topic} is being created")))
+}
+
+async fn find_leader(call: &RequestContext, topic: &str, key: &str) -> Found {
+    let id = coordinator_partition(call, topic, key).await?;
     let unavailable = |why: &str| (ErrorCode::CoordinatorNotAvailable, why.to_owned());
     let state = call.state();
-    let id = partition_of(&state, group)
-        .ok_or_else(|| unavailable("the offsets topic is being created"))?;
-    let topic = state.image.topic_by_id(id.topic).expect("the image that named it has it");
-    let leader = topic.partition(id.index).and_then(|partition| partition.leader);
+    let leader = state.image.partition(topic, id.index).and_then(|partition| partition.leader);
     let broker = leader.and_then(|leader| Some((leader, state.image.broker(leader)?)));
     let (leader, broker) =
-        broker.ok_or_else(|| unavailable("the group's offsets partition has no leader"))?;
+        broker.ok_or_else(|| unavailable(&format!("{topic}-{} has no leader", id.index)))?;
     let address = call.address_of(broker);
     let (host, port) =
         address.ok_or_else(|| unavailable("the coordinator has no listener with this name"))?;
@@ -96,8 +110,8 @@ async fn find_group(call: &RequestContext, group: &str) -> Found {
 }
 
 /// Creates the topic; somebody else may have done so meanwhile.
-async fn create_offsets_topic(call: &RequestContext) -> Result<(), (ErrorCode, String)> {
-    let created = auto_create::create(call, [CONSUMER_OFFSETS.to_owned()]).await;
+async fn create_topic(call: &RequestContext, topic: &str) -> Result<(), (ErrorCode, String)> {
+    let created = auto_create::create(call, [topic.to_owned()]).await;
     match created.into_iter().next() {
         None => Ok(()),
         Some((name, (code, why))) => {

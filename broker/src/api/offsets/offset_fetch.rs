@@ -2,7 +2,8 @@
 //!
 //! One group before version 8, many from there on (KIP-709); topics by name, and by id from version 10
 //! on. All versions are answered by [`fetch`], group by group, and differ in how it is written down.
-//! An offset is stable once its replicas have it: `require_stable` waits for that (KIP-447).
+//! An offset is stable once its replicas have it: `require_stable` waits for that (KIP-447). With an offset
+//! pending in a transaction, it gets `UNSTABLE_OFFSET_COMMIT`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,9 +119,12 @@ async fn fetch(
         let settled = settle(call.shard(), &id, &wanted);
         within(&*call.node().world.clock, commit_timeout(call), settled).await.map_err(code)?;
     }
-    let fetched = look(call.shard(), group, move |groups| groups.fetch_offsets(&id, &wanted)).await;
-    let fetched = fetched.map_err(code)?;
-    let mut topics = describe(&state, fetched, call.version);
+    let fetched = look(call.shard(), group, move |groups| {
+        let unstable = if require_stable { groups.unstable_offsets(&id) } else { BTreeSet::new() };
+        (groups.fetch_offsets(&id, &wanted), unstable)
+    });
+    let (fetched, unstable) = fetched.await.map_err(code)?;
+    let mut topics = describe(&state, fetched, &unstable, call.version);
     topics.retain(|topic| call.would_allow(Describe, ResourceType::Topic, &topic.name));
     topics.extend(refuse_each(denied, ErrorCode::TopicAuthorizationFailed));
     topics.extend(refuse_each(unknown, ErrorCode::UnknownTopicId));
@@ -164,7 +168,12 @@ fn by_name(
 }
 
 /// Gathers what was found by topic, which follow each other.
-fn describe(state: &State, fetched: Vec<FetchedOffset>, version: i16) -> Topics {
+fn describe(
+    state: &State,
+    fetched: Vec<FetchedOffset>,
+    unstable: &BTreeSet<TopicPartition>,
+    version: i16,
+) -> Topics {
     let mut topics: Topics = Vec::new();
     for offset in fetched {
         let name = &*offset.partition.topic;
@@ -177,12 +186,16 @@ fn describe(state: &State, fetched: Vec<FetchedOffset>, version: i16) -> Topics 
             // Of a topic that was deleted and created again.
             continue;
         }
-        let partition = OffsetFetchResponsePartitions {
-            partition_index: offset.partition.partition,
-            committed_offset: offset.offset,
-            committed_leader_epoch: offset.leader_epoch,
-            metadata: Some(Str::from(&*offset.metadata)),
-            ..Default::default()
+        let partition = if unstable.contains(&offset.partition) {
+            failed(offset.partition.partition, ErrorCode::UnstableOffsetCommit)
+        } else {
+            OffsetFetchResponsePartitions {
+                partition_index: offset.partition.partition,
+                committed_offset: offset.offset,
+                committed_leader_epoch: offset.leader_epoch,
+                metadata: Some(Str::from(&*offset.metadata)),
+                ..Default::default()
+            }
         };
         match topics.last_mut() {
             Some(topic) if topic.name == *name => topic.partitions.push(partition),
@@ -197,15 +210,19 @@ fn describe(state: &State, fetched: Vec<FetchedOffset>, version: i16) -> Topics 
     topics
 }
 
-fn refuse_each(topics: Vec<OffsetFetchRequestTopics>, code: ErrorCode) -> Topics {
-    let refuse = |partition_index: i32| OffsetFetchResponsePartitions {
+fn failed(partition_index: i32, code: ErrorCode) -> OffsetFetchResponsePartitions {
+    OffsetFetchResponsePartitions {
         partition_index,
         committed_offset: -1,
         committed_leader_epoch: -1,
         metadata: Some(Str::EMPTY),
         error_code: number(code),
         ..Default::default()
-    };
+    }
+}
+
+fn refuse_each(topics: Vec<OffsetFetchRequestTopics>, code: ErrorCode) -> Topics {
+    let refuse = |index| failed(index, code);
     let topics = topics.into_iter().map(|topic| OffsetFetchResponseTopics {
         name: topic.name,
         topic_id: topic.topic_id,

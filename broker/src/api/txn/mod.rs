@@ -1,3 +1,62 @@
-//! Producer ids; transactions arrive later.
+//! Producer ids and transactions. The decisions are in [`engine::txn`].
 
+pub(super) mod add_offsets_to_txn;
+pub(super) mod add_partitions_to_txn;
+pub(super) mod describe_transactions;
+pub(super) mod end_txn;
 pub(super) mod init_producer_id;
+pub(super) mod list_transactions;
+pub(super) mod txn_offset_commit;
+pub(super) mod write_txn_markers;
+
+use engine::txn::{Operation, ProducerEpoch, TxnError};
+use wire::{ApiKey, ErrorCode};
+
+use super::context::RequestContext;
+use crate::errors::KafkaCode;
+use crate::shard::transactions::ask;
+
+/// How many items of one request are processed concurrently.
+const CONCURRENCY: usize = 500;
+
+/// Runs an operation on the coordinator, and allocates a producer id if it needs one.
+async fn coordinate(
+    call: &RequestContext,
+    id: &str,
+    operation: Operation,
+) -> Result<ProducerEpoch, ErrorCode> {
+    let mut reply = ask(call.shard(), id, operation.clone(), None).await?;
+    if reply == Err(TxnError::NeedsProducerId) {
+        reply = ask(call.shard(), id, operation, Some(next_producer_id(call).await?)).await?;
+    }
+    reply.map_err(|error| error.code())
+}
+
+async fn next_producer_id(call: &RequestContext) -> Result<i64, ErrorCode> {
+    let ids = &call.context.apis.producer_ids;
+    ids.next_producer_id(&call.shard().channel, &call.replicas().membership).await.map_err(
+        |error| {
+            tracing::debug!(%error, "cannot allocate a producer id");
+            // Retriable, as in Kafka.
+            ErrorCode::CoordinatorLoadInProgress
+        },
+    )
+}
+
+/// Replaces an error code that the request's version does not know (KIP-588, KIP-890).
+pub(super) fn compatible(call: &RequestContext, code: i16) -> i16 {
+    use ApiKey::{
+        AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
+    };
+    match (ErrorCode::from_number(code), (call.key, call.version)) {
+        (
+            Some(ErrorCode::ProducerFenced),
+            (InitProducerId, ..4) | (AddPartitionsToTxn | AddOffsetsToTxn | EndTxn, ..2),
+        ) => ErrorCode::InvalidProducerEpoch.number(),
+        (
+            Some(ErrorCode::TransactionAbortable),
+            (Produce, ..11) | (TxnOffsetCommit, ..4) | (AddPartitionsToTxn, ..5),
+        ) => ErrorCode::InvalidTxnState.number(),
+        _ => code,
+    }
+}

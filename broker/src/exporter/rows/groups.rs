@@ -55,7 +55,8 @@ metrics! {
     };
 
     /// Consumer lag of a group, summed over a topic's partitions: the `LAG` of
-    /// `kafka-consumer-groups`. Excludes partitions without a committed offset.
+    /// `kafka-consumer-groups`. Excludes partitions without a committed offset, and those in which
+    /// only transaction markers remain.
     Gauge group_lag_records(group, topic) = |seen, to| {
         let Some(found) = &seen.groups else { return };
         for (group, topic, lag) in &found.lags {

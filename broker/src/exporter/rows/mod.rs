@@ -17,6 +17,7 @@ mod requests;
 mod security;
 mod storage;
 mod topics;
+mod transactions;
 
 use collectors::Section;
 
@@ -29,8 +30,8 @@ by the active controller describe the whole cluster; aggregate all others across
 reset to 0 on restart.
 
 Label cardinality is bounded: up to `klamm.metrics.topics.max` topics and `klamm.metrics.groups.max`
-groups get their own series, and the rest are combined as `(others)`. No metric has a partition
-label.";
+groups get their own series, and the rest are combined as `(others)`. Only metrics that report a
+problem have a partition label.";
 
 /// All that a broker tells.
 pub(super) const SECTIONS: &[Section<Scrape>] = &[
@@ -40,6 +41,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Replication", rows: replication::ROWS },
     Section { title: "Cluster", rows: cluster::ROWS },
     Section { title: "Consumer groups", rows: groups::ROWS },
+    Section { title: "Transactions", rows: transactions::ROWS },
     Section { title: "Storage", rows: storage::ROWS },
     Section { title: "Bucket", rows: bucket::ROWS },
     Section { title: "Process", rows: process::ROWS },

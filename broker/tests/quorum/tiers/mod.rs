@@ -10,3 +10,4 @@ mod recovery;
 mod restoring;
 mod settings;
 mod tiering;
+mod transactions;

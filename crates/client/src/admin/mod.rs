@@ -20,6 +20,7 @@ pub mod quotas;
 pub mod replicas;
 pub mod tiers;
 pub mod topics;
+pub mod transactions;
 pub mod upkeep;
 pub mod voters;
 
@@ -35,6 +36,7 @@ pub use quotas::QuotaEntity;
 pub use replicas::{PerPartition, ReplicaMove};
 pub use tiers::VerifiedSegment;
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
+pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 pub use upkeep::{
     BalancePlan, BrokerStanding, ConfigProblem, DrainMode, HarmFacts, HarmKind, LeaseFacts,
     PlannedChange, PlannedShare, RestartVerdict,

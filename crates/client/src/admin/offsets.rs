@@ -19,6 +19,8 @@ use crate::error::Error;
 
 /// The newest version of OffsetCommit and OffsetFetch that names topics by name.
 pub(crate) const OFFSETS_BY_NAME: i16 = 9;
+/// The timestamp in a ListTimestamps response if offsets remain, but none of them holds a data record.
+pub const ONLY_MARKERS: i64 = -2;
 /// The first version of OffsetFetch that asks for several groups.
 const FETCH_GROUPS: i16 = 8;
 
@@ -160,7 +162,31 @@ impl Admin {
         &self,
         of: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        self.cluster.retry(async || self.list_timestamps_once(of).await).await
+        let mut found = self.cluster.retry(async || self.list_timestamps_once(of).await).await?;
+        found.retain(|_, timestamp| *timestamp >= 0);
+        Ok(found)
+    }
+
+    /// The partitions in which only transaction markers remain unread. Many consumers never commit past those.
+    ///
+    /// Best effort: it is empty if the brokers do not answer ListTimestamps, and long ranges are not examined.
+    pub async fn only_markers(
+        &self,
+        unread: BTreeMap<TopicPartition, std::ops::Range<i64>>,
+    ) -> BTreeSet<TopicPartition> {
+        const MARKERS_MAX: i64 = 1000;
+        let short = unread
+            .into_iter()
+            .filter(|(_, it)| (1..=MARKERS_MAX).contains(&it.end.saturating_sub(it.start)));
+        let from: BTreeMap<_, _> = short.map(|(partition, it)| (partition, it.start)).collect();
+        if from.is_empty()
+            || self.cluster.topic(super::transactions::STATE_TOPIC, false).await.is_err()
+        {
+            return BTreeSet::new();
+        }
+        let mut found = self.list_timestamps_once(&from).await.unwrap_or_default();
+        found.retain(|_, timestamp| *timestamp == ONLY_MARKERS);
+        found.into_keys().collect()
     }
 
     async fn list_timestamps_once(
@@ -188,9 +214,7 @@ impl Admin {
                 for found in &topic.partitions {
                     let partition = TopicPartition::new(&*topic.name, found.index);
                     Error::check(found.error_code, || partition.to_string(), None)?;
-                    if found.timestamp >= 0 {
-                        timestamps.insert(partition, found.timestamp);
-                    }
+                    timestamps.insert(partition, found.timestamp);
                 }
             }
         }

@@ -17,9 +17,6 @@ pub(super) const fn unset(key: &'static str, kind: Kind) -> Setting {
     Setting::new(key, kind, None)
 }
 
-/// Why settings of transactions do nothing yet.
-const TRANSACTIONS: &str = "transactions are not supported yet";
-
 settings! {
     /// What a broker reads, resolved from all its layers.
     pub struct BrokerConfig {
@@ -184,19 +181,30 @@ settings! {
         /// How many partitions `__transaction_state` gets. Later changes have no effect.
         transaction_topic_num_partitions: i32 =
             row("transaction.state.log.num.partitions", Kind::Int, "50")
-                .valid(Valid::AtLeast(1))
-                .inert(TRANSACTIONS);
+                .valid(Valid::AtLeast(1));
         /// The replication factor of `__transaction_state`. While there are fewer brokers, each
         /// broker has one replica.
         transaction_topic_replication_factor: i16 =
             row("transaction.state.log.replication.factor", Kind::Short, "3")
-                .valid(Valid::AtLeast(1))
-                .inert(TRANSACTIONS);
+                .valid(Valid::AtLeast(1));
         /// The segment size of `__transaction_state`.
         transaction_topic_segment_bytes: i32 =
             row("transaction.state.log.segment.bytes", Kind::Int, "104857600")
-                .valid(Valid::AtLeast(1 << 20))
-                .inert(TRANSACTIONS);
+                .valid(Valid::AtLeast(1 << 20));
+        /// The `min.insync.replicas` that `__transaction_state` is created with, if it gets more
+        /// replicas than this. Otherwise the broker's `min.insync.replicas` applies.
+        transaction_topic_min_isr: i32 =
+            row("transaction.state.log.min.isr", Kind::Int, "2").valid(Valid::AtLeast(1));
+        /// The longest `transaction.timeout.ms` that a producer may use.
+        transaction_max_timeout_ms: i32 =
+            row("transaction.max.timeout.ms", Kind::Int, "900000").valid(Valid::AtLeast(1));
+        /// How long an unused transactional id is kept.
+        transactional_id_expiration_ms: i32 =
+            row("transactional.id.expiration.ms", Kind::Int, "604800000").valid(Valid::AtLeast(1));
+        /// How often expired transactional ids are removed.
+        transaction_expiry_interval_ms: i32 =
+            row("transaction.remove.expired.transaction.cleanup.interval.ms", Kind::Int, "3600000")
+                .valid(Valid::AtLeast(1));
 
         /// The interval of heartbeats to the controller. A value above 750 takes effect only if
         /// `broker.session.timeout.ms` is set as well.

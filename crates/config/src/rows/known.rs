@@ -9,7 +9,6 @@ use crate::setting::{Kind, Setting, Valid};
 use Kind::{Boolean, Double, Int, List, Long, Short, String};
 
 const MACHINERY: &str = "not applicable to Klamm's architecture";
-const TRANSACTIONS: &str = "transactions are not supported yet";
 const CONSUMER_GROUPS: &str = "the consumer group protocol (KIP-848) is not supported yet";
 const SHARE_GROUPS: &str = "share groups (KIP-932) are not supported yet";
 const STREAMS_GROUPS: &str = "streams groups (KIP-1071) are not supported yet";
@@ -125,16 +124,12 @@ pub const LATER: &[Setting] = &[
     known("replication.quota.window.size.seconds", Int, "1", "The duration of each sample for this quota.").valid(ONE).inert(QUOTAS),
     unset("replica.alter.log.dirs.io.max.bytes.per.second", Long, "Bytes per second for moving replicas between directories.").valid(ZERO).per_broker().inert(QUOTAS),
     known("max.connections.per.ip.overrides", String, "", "Per-address overrides of `max.connections.per.ip`, as `address:number`.").cluster_wide().inert("max.connections.per.ip applies to every address"),
-    known("add.partitions.to.txn.retry.backoff.max.ms", Int, "100", "The maximum backoff when adding partitions to a transaction.").valid(ZERO).inert(TRANSACTIONS),
-    known("add.partitions.to.txn.retry.backoff.ms", Int, "20", "The initial backoff when adding partitions to a transaction.").valid(ONE).inert(TRANSACTIONS),
-    known("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, "10000", "How often timed-out transactions are aborted.").valid(ONE).inert(TRANSACTIONS),
-    known("transaction.max.timeout.ms", Int, "900000", "The longest timeout that a transaction may ask for.").valid(ONE).inert(TRANSACTIONS),
-    known("transaction.partition.verification.enable", Boolean, "true", "Whether to verify that a partition is part of the transaction before appending.").cluster_wide().inert(TRANSACTIONS),
-    known("transaction.remove.expired.transaction.cleanup.interval.ms", Int, "3600000", "How often expired transactional ids are removed.").valid(ONE).inert(TRANSACTIONS),
-    known("transaction.state.log.load.buffer.size", Int, "5242880", "How much of `__transaction_state` is read at once when it is loaded.").valid(ONE).inert(TRANSACTIONS),
-    known("transaction.state.log.min.isr", Int, "2", "The `min.insync.replicas` of `__transaction_state`.").valid(ONE).inert(TRANSACTIONS),
-    known("transaction.two.phase.commit.enable", Boolean, "false", "Whether transactions may use two-phase commit (KIP-939).").inert(TRANSACTIONS),
-    known("transactional.id.expiration.ms", Int, "604800000", "How long an unused transactional id is kept.").valid(ONE).inert(TRANSACTIONS),
+    known("add.partitions.to.txn.retry.backoff.max.ms", Int, "100", "The maximum backoff when adding partitions to a transaction.").valid(ZERO).inert(MACHINERY),
+    known("add.partitions.to.txn.retry.backoff.ms", Int, "20", "The initial backoff when adding partitions to a transaction.").valid(ONE).inert(MACHINERY),
+    known("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, "10000", "How often timed-out transactions are aborted.").valid(ONE).inert("each transaction has its own timer"),
+    known("transaction.partition.verification.enable", Boolean, "true", "Whether to verify that a partition is part of the transaction before appending.").cluster_wide().inert("always enabled in Klamm"),
+    known("transaction.state.log.load.buffer.size", Int, "5242880", "How much of `__transaction_state` is read at once when it is loaded.").valid(ONE).inert(MACHINERY),
+    known("transaction.two.phase.commit.enable", Boolean, "false", "Whether transactions may use two-phase commit (KIP-939).").inert("two-phase commit is not supported"),
     known("follower.fetch.last.tiered.offset.enable", Boolean, "false", "Whether a new follower starts replicating after the last tiered offset.").cluster_wide().inert("always enabled in Klamm"),
     known("remote.fetch.max.wait.ms", Int, "500", "How long a Fetch waits for the bucket.").valid(ONE).cluster_wide().inert(MACHINERY),
     known("remote.list.offsets.request.timeout.ms", Long, "30000", "How long a ListOffsets waits for the bucket.").valid(ONE).cluster_wide().inert(MACHINERY),

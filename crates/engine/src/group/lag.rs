@@ -91,6 +91,12 @@ impl Position {
         let missed = log.start.saturating_sub(self.offset.max(0)).max(0);
         Lag { records: log.end - self.offset, missed, unread_since_ms: written_at_ms }
     }
+
+    /// The lag if the log holds only transaction markers from [`Position::unread`] on. Many clients never commit those.
+    pub fn lag_before_markers(&self, log: Readable) -> Lag {
+        let lag = self.lag(log, None);
+        Lag { records: lag.missed, ..lag }
+    }
 }
 
 impl Progress {
@@ -215,5 +221,11 @@ mod tests {
         assert!(Position { topic_id, ..at("t", 0, 5) }.exists(&image));
         assert!(!Position { topic_id: wire::Uuid([8; 16]), ..at("t", 0, 5) }.exists(&image));
         assert!(!at("t", 1, 5).exists(&image) && !at("gone", 0, 5).exists(&image));
+    }
+
+    #[test]
+    fn trailing_markers_are_no_lag() {
+        assert_eq!(at("t", 0, 29).lag_before_markers(LOG), Lag::default());
+        assert_eq!(at("t", 0, 4).lag_before_markers(LOG).records, 6);
     }
 }

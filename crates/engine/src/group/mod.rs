@@ -30,6 +30,7 @@ mod lag;
 mod membership;
 mod offset_store;
 mod offsets;
+mod pending;
 mod rebalance;
 mod records;
 mod reply;
@@ -37,6 +38,7 @@ mod request;
 mod reset;
 mod state;
 mod sync;
+mod transactional;
 
 pub use error::GroupError;
 pub use lag::{Lag, Position, Progress, Readable};
@@ -185,7 +187,7 @@ impl Groups {
             }
             Request::DeleteGroup(id) => {
                 let (done, gathered) = self.existing(&id, now, |group, step| {
-                    step.records = group.delete(step.offsets.of(&id))?;
+                    step.records = group.delete(&step.offsets.including_pending(&id))?;
                     Ok(())
                 });
                 (Some(Reply::DeleteGroup(done)), gathered)
@@ -252,7 +254,9 @@ impl Groups {
             if out.full {
                 break;
             }
-            group.expire(self.offsets.of(&group.id), now, &self.config, &mut out);
+            if self.offsets.pending.of(&group.id).next().is_none() {
+                group.expire(self.offsets.of(&group.id), now, &self.config, &mut out);
+            }
         }
         (self.finish_tombstones(out.records), out.full)
     }
@@ -262,8 +266,9 @@ impl Groups {
     pub fn topics_deleted(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects, bool) {
         let mut out = Tombstones::new(&self.config);
         for group in self.groups.values() {
+            let offsets = self.offsets.including_pending(&group.id);
             for (topic, id) in topics {
-                group.forget_topic(self.offsets.of(&group.id), topic, *id, &mut out);
+                group.forget_topic(&offsets, topic, *id, &mut out);
             }
         }
         (self.finish_tombstones(out.records), out.full)
@@ -511,8 +516,11 @@ impl Groups {
         self.finish(records, Vec::new())
     }
 
-    /// The only place that changes offsets and journals, and that removes groups.
+    /// Applies a record that is not part of an open transaction.
     fn write(&mut self, record: GroupRecord) {
+        if let GroupRecord::Offset { group, partition, .. } = &record {
+            self.offsets.pending.discard(group, partition);
+        }
         match record {
             GroupRecord::Offset { group, partition, committed: Some(committed) } => {
                 // A group exists for as long as it has offsets.

@@ -1,9 +1,11 @@
 //! The offsets of all groups in one partition of `__consumer_offsets`, independent of any membership protocol.
 
 use super::offsets::CommittedOffset;
+use super::pending::PendingOffsets;
 use super::records::GroupRecord;
 use crate::TopicPartition;
-use std::collections::{BTreeMap, VecDeque};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The latest offsets of one group, including those that are not replicated yet.
@@ -18,6 +20,8 @@ struct Before {
     group: Arc<str>,
     partition: TopicPartition,
     offset: Option<CommittedOffset>,
+    /// Whether a transaction had an offset pending for the partition.
+    was_pending: bool,
 }
 
 /// Offsets by group.
@@ -27,12 +31,30 @@ pub(super) struct OffsetStore {
     groups: BTreeMap<Arc<str>, GroupOffsets>,
     /// The values that each uncommitted batch replaced, oldest batch first.
     uncommitted: VecDeque<Vec<Before>>,
+    pub(super) pending: PendingOffsets,
 }
 
 impl OffsetStore {
     pub(super) fn of(&self, group: &str) -> &GroupOffsets {
         static EMPTY: GroupOffsets = GroupOffsets::new();
         self.groups.get(group).unwrap_or(&EMPTY)
+    }
+
+    /// A group's offsets including pending ones, all of which a deletion has to cover.
+    pub(super) fn including_pending(&self, group: &str) -> Cow<'_, GroupOffsets> {
+        let mut all = Cow::Borrowed(self.of(group));
+        for (partition, offset) in self.pending.of(group) {
+            all.to_mut().insert(partition.clone(), offset.clone());
+        }
+        all
+    }
+
+    /// The partitions with a pending offset, or whose pending offset was resolved by a batch that is not replicated yet.
+    pub(super) fn unstable(&self, group: &str) -> BTreeSet<TopicPartition> {
+        let in_flight = self.uncommitted.iter().flatten();
+        let resolving = in_flight.filter(|it| it.was_pending && *it.group == *group);
+        let pending = self.pending.of(group).map(|(partition, _)| partition);
+        pending.chain(resolving.map(|it| &it.partition)).cloned().collect()
     }
 
     pub(super) fn insert(
@@ -57,7 +79,13 @@ impl OffsetStore {
         let changed = records.iter().filter_map(|record| {
             let GroupRecord::Offset { group, partition, .. } = record else { return None };
             let offset = self.of(group).get(partition).cloned();
-            Some(Before { group: Arc::clone(group), partition: partition.clone(), offset })
+            let was_pending = self.pending.contains(group, partition);
+            Some(Before {
+                group: Arc::clone(group),
+                partition: partition.clone(),
+                offset,
+                was_pending,
+            })
         });
         let changed = changed.collect();
         self.uncommitted.push_back(changed);

@@ -51,6 +51,29 @@ pub(super) fn too_long(metadata: &str, config: &GroupConfig) -> bool {
         && metadata.encode_utf16().count() > config.offset_metadata_max_bytes
 }
 
+/// The reply to an admitted commit, and the records of its acceptable offsets.
+pub(super) fn commit_records(
+    request: &CommitRequest,
+    config: &GroupConfig,
+    now: Now,
+) -> (CommitReply, Vec<GroupRecord>) {
+    let expires = request.retention_ms.map(|ms| now.wall_ms.saturating_add(ms));
+    let mut partitions = Vec::with_capacity(request.offsets.len());
+    let mut records = Vec::with_capacity(request.offsets.len());
+    for asked in &request.offsets {
+        let error = too_long(&asked.metadata, config).then_some(GroupError::OffsetMetadataTooLarge);
+        partitions.push((asked.partition.clone(), error));
+        if error.is_none() {
+            records.push(GroupRecord::Offset {
+                group: Arc::clone(&request.group),
+                partition: asked.partition.clone(),
+                committed: Some(CommittedOffset::from_request(asked, expires, now)),
+            });
+        }
+    }
+    (CommitReply { partitions }, records)
+}
+
 impl Group {
     /// Whether this member may commit now; commits of members are a sign of life.
     pub(super) fn admit_commit(&mut self, member: &MemberRef, now: Now) -> Result<(), GroupError> {
@@ -75,21 +98,7 @@ impl Group {
 
     /// Writes the offsets of an admitted commit: all that are acceptable, or none if they do not fit.
     pub(super) fn commit(&mut self, request: &CommitRequest, step: &mut Step<'_>) -> CommitReply {
-        let expires = request.retention_ms.map(|ms| step.now.wall_ms.saturating_add(ms));
-        let mut partitions = Vec::with_capacity(request.offsets.len());
-        let mut records = Vec::with_capacity(request.offsets.len());
-        for asked in &request.offsets {
-            let error = too_long(&asked.metadata, step.config)
-                .then_some(GroupError::OffsetMetadataTooLarge);
-            partitions.push((asked.partition.clone(), error));
-            if error.is_none() {
-                records.push(GroupRecord::Offset {
-                    group: Arc::clone(&self.id),
-                    partition: asked.partition.clone(),
-                    committed: Some(CommittedOffset::from_request(asked, expires, step.now)),
-                });
-            }
-        }
+        let (reply, mut records) = commit_records(request, step.config, step.now);
         if request.member.generation >= 0 {
             records.extend(self.note_overwritten(request));
         }
@@ -97,7 +106,7 @@ impl Group {
             return CommitReply::refused(request, GroupError::InvalidCommitOffsetSize);
         }
         step.records.append(&mut records);
-        CommitReply { partitions }
+        reply
     }
 
     pub(super) fn delete_offsets(
@@ -115,7 +124,9 @@ impl Group {
                 partitions.push((partition.clone(), Some(error)));
                 continue;
             }
-            if step.offsets.of(&self.id).contains_key(partition) {
+            if step.offsets.of(&self.id).contains_key(partition)
+                || step.offsets.pending.contains(&self.id, partition)
+            {
                 step.records.push(GroupRecord::offset_tombstone(&self.id, partition));
             }
             partitions.push((partition.clone(), None));

@@ -24,6 +24,7 @@ pub mod roll;
 pub mod snapshot;
 pub mod state;
 pub mod transactions;
+pub mod verification;
 
 pub use admit::{AdmitError, RecordFault};
 pub use config::{Bounds, LogConfig, Tiering};

@@ -57,6 +57,14 @@ pub enum SequenceError {
         /// The one that came.
         found: i16,
     },
+    /// → `INVALID_TXN_STATE`: the batch does not belong to its producer's open transaction.
+    #[error("producer {producer_id} must first end its transaction at offset {first_offset}")]
+    OpenTransaction {
+        /// The producer.
+        producer_id: i64,
+        /// Where the open transaction starts.
+        first_offset: Offset,
+    },
     /// → `TRANSACTION_COORDINATOR_FENCED`: the marker's coordinator has been replaced.
     #[error("coordinator epoch {found} for producer {producer_id} is stale: current is {current}")]
     StaleCoordinator {
@@ -176,7 +184,6 @@ pub enum Verdict {
 pub struct Undo {
     producer_id: i64,
     before: Option<Producer>,
-    transactions: Option<Box<Transactions>>,
 }
 
 /// What is known of a log's producers.
@@ -224,7 +231,16 @@ impl Producers {
         if header.is_control() {
             return Ok(Verdict::Next);
         }
+        if let Some(first_offset) = known.transaction_first_offset
+            && (!header.is_transactional() || found > known.epoch)
+        {
+            return Err(SequenceError::OpenTransaction { producer_id, first_offset });
+        }
         let found_sequence = header.base_sequence;
+        if found_sequence < 0 {
+            // Only the group coordinator writes batches without a sequence.
+            return Ok(Verdict::Next);
+        }
         if found > known.epoch {
             if found_sequence == 0 {
                 return Ok(Verdict::Next);
@@ -283,12 +299,7 @@ impl Producers {
         if before.is_none() {
             self.make_room(PRODUCERS_MAX);
         }
-        let changes_transactions = header.is_transactional() || header.is_control();
-        let undo = Undo {
-            producer_id,
-            before,
-            transactions: changes_transactions.then(|| Box::new(self.transactions.clone())),
-        };
+        let undo = Undo { producer_id, before };
         let producer = self
             .by_id
             .entry(producer_id)
@@ -320,12 +331,13 @@ impl Producers {
 
     /// Takes back the newest [`Producers::apply`] that was not taken back.
     pub fn undo(&mut self, undo: Undo) {
-        match undo.before {
-            Some(before) => self.by_id.insert(undo.producer_id, Box::new(before)),
-            None => self.by_id.remove(&undo.producer_id),
-        };
-        if let Some(transactions) = undo.transactions {
-            self.transactions = *transactions;
+        let current = self.by_id.remove(&undo.producer_id);
+        let states = [current.as_deref(), undo.before.as_ref()];
+        for first in states.into_iter().filter_map(|it| it?.transaction_first_offset) {
+            self.transactions.remove(first);
+        }
+        if let Some(before) = undo.before {
+            self.insert(undo.producer_id, before);
         }
     }
 
@@ -370,6 +382,11 @@ impl Producers {
         for producer in self.by_id.values_mut() {
             producer.transaction_first_offset = None;
         }
+    }
+
+    /// The first offset and the producer id of each open transaction, oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (Offset, i64)> {
+        self.transactions.open()
     }
 
     /// The first offset that an open transaction, or an uncommitted marker, holds back.

@@ -43,6 +43,17 @@ impl Transactions {
         self.open.keys().next().map_or(last + 1, |open| *open)
     }
 
+    /// Takes back [`Self::begin`] or [`Self::end`]: removes the transaction that began at `first`.
+    pub fn remove(&mut self, first: Offset) {
+        self.open.remove(&first);
+        self.ended.remove(&first);
+    }
+
+    /// The first offset and the producer id of each open transaction, oldest first.
+    pub fn open(&self) -> impl Iterator<Item = (Offset, i64)> {
+        self.open.iter().map(|(first, producer_id)| (*first, *producer_id))
+    }
+
     /// Everything below `high_watermark` is committed.
     pub fn commit(&mut self, high_watermark: Offset) {
         self.ended.retain(|_, last| *last >= high_watermark);

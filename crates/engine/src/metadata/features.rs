@@ -2,8 +2,7 @@
 //! that they run. Brokers are upgraded first, and can go back as long as the new level is not finalized:
 //! nothing that only the newer build can read is written before.
 //!
-//! Kafka's own features (`group.version`, `transaction.version` and so on) are not among them: a client that
-//! sees one finalized uses what it stands for.
+//! One of Kafka's own features is listed only when all of it works, because clients act on its finalized level.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,6 +16,9 @@ use super::record::Record;
 /// The feature whose level says which records the metadata log may hold: Klamm's counterpart of Kafka's
 /// `metadata.version`, whose levels stand for Kafka's own records.
 pub const METADATA_VERSION: &str = "klamm.metadata.version";
+/// Kafka's feature for transactions. Level 0 disables them, 1 is the protocol of KIP-98, and 2 adds that of KIP-890.
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
 /// The records that every build reads.
 pub(super) const LEVEL_OF_THE_FIRST: i16 = 1;
 /// [`Record::Drain`] and [`Record::Balance`].
@@ -36,8 +38,10 @@ pub struct Feature {
 }
 
 /// All features that this build knows.
-pub const FEATURES: &[Feature] =
-    &[Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_SECURITY }];
+pub const FEATURES: &[Feature] = &[
+    Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_SECURITY },
+    Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
+];
 
 /// The levels of a feature that a broker can go along with, as it says when it registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +107,12 @@ pub enum FeatureProblem {
     /// This build does not know it.
     #[error("unknown feature")]
     Unknown,
+    /// Logs may hold records of transactions.
+    #[error(
+        "transactions have been used, and older versions would load aborted offsets; hint: an \
+         unsafe downgrade disables transactions anyway"
+    )]
+    Transactions,
     /// It is named twice.
     #[error("duplicate feature in the request")]
     Duplicate,
@@ -172,13 +182,18 @@ impl Broker {
 
 /// Whether a broker that supports this can go along with a level.
 pub(super) fn covers(supported: &[SupportedFeature], name: &str, level: i16) -> bool {
-    supported.iter().any(|it| *it.name == *name && (it.min..=it.max).contains(&level))
+    level == 0 || supported.iter().any(|it| *it.name == *name && (it.min..=it.max).contains(&level))
 }
 
 impl Image {
     /// The level of the metadata's records.
     pub fn metadata_version(&self) -> i16 {
         self.feature(METADATA_VERSION).unwrap_or(LEVEL_OF_THE_FIRST)
+    }
+
+    /// Whether transactions may start. Builds without them would misread their records.
+    pub fn has_transactions(&self) -> bool {
+        self.feature(TRANSACTION_VERSION).is_some()
     }
 
     /// Whether the metadata log may say what is in the bucket.
@@ -200,7 +215,9 @@ impl Controller<'_> {
     pub(super) fn beginning(&self, cluster_id: &Arc<str>) -> Vec<Record> {
         let is_named = self.image.cluster_id().is_some();
         let name = (!is_named).then(|| Record::Cluster { cluster_id: cluster_id.clone() });
-        let missing = FEATURES.iter().filter(|it| self.image.feature(it.name).is_none());
+        // In an existing cluster, an optional feature stays off until it is finalized.
+        let due = FEATURES.iter().filter(|it| !is_named || !it.levels.contains(&0));
+        let missing = due.filter(|it| self.image.feature(it.name).is_none());
         let levels = missing.map(|Feature { name, levels }| Record::Feature {
             name: (*name).into(),
             level: *levels.end(),
@@ -252,6 +269,9 @@ impl Controller<'_> {
             let supported = broker.supported(name).cloned();
             return Err(FeatureProblem::Broker { id, supported });
         }
+        if name == TRANSACTION_VERSION {
+            return self.update_transaction_version(level, update);
+        }
         if name == METADATA_VERSION
             && level < LEVEL_OF_SECURITY
             && self.image.security().records().next().is_some()
@@ -277,6 +297,26 @@ impl Controller<'_> {
                 let dropped = self.lost_below(level).into_iter().map(|(_, end)| end);
                 Ok(dropped.chain([change]).collect())
             }
+        }
+    }
+
+    fn update_transaction_version(
+        &self,
+        level: i16,
+        update: UpdateType,
+    ) -> Result<Vec<Record>, FeatureProblem> {
+        let now = self.image.feature(TRANSACTION_VERSION).unwrap_or(0);
+        let was_used = self.image.topic(super::TRANSACTION_STATE).is_some();
+        match update {
+            _ if level == now => Ok(Vec::new()),
+            UpdateType::Upgrade if level < now => Err(FeatureProblem::Downgrade(now)),
+            UpdateType::SafeDowngrade | UpdateType::UnsafeDowngrade if level > now => {
+                Err(FeatureProblem::Upgrade(now))
+            }
+            UpdateType::SafeDowngrade if level == 0 && was_used => {
+                Err(FeatureProblem::Transactions)
+            }
+            _ => Ok(vec![Record::Feature { name: TRANSACTION_VERSION.into(), level }]),
         }
     }
 

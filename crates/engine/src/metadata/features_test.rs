@@ -31,7 +31,8 @@ impl Cluster {
 
 /// A broker whose build supports other levels.
 fn supporting(id: i32, min: i16, max: i16) -> Registration {
-    let features = vec![SupportedFeature { name: METADATA_VERSION.into(), min, max }];
+    let mut features = SupportedFeature::of_this_build();
+    features[0] = SupportedFeature { name: METADATA_VERSION.into(), min, max };
     Registration { features, ..registration(id, 1) }
 }
 
@@ -143,4 +144,29 @@ fn what_needs_a_level_is_refused_below_it_and_ends_with_it() {
     assert!(lost.to_string().starts_with("the brokers are being balanced; hint: "), "{lost}");
     cluster.update(1, UpdateType::UnsafeDowngrade).unwrap();
     assert!(!cluster.image.is_balance_asked());
+}
+
+#[test]
+fn transactions_stay_off_in_an_upgraded_cluster_until_they_are_finalized() {
+    let set = |cluster: &mut Cluster, level, update| {
+        let update = FeatureUpdate { name: super::TRANSACTION_VERSION.to_owned(), level, update };
+        cluster.run(|c| c.update_features(&[update], false)).map_err(|error| error.why)
+    };
+    let mut cluster = Cluster::of(1);
+    set(&mut cluster, 0, UpdateType::SafeDowngrade).unwrap();
+    let mut old = registration(2, 1);
+    old.features.truncate(1);
+    let epoch = cluster.run(|c| c.register_in(&"one".into(), old)).unwrap();
+    assert!(!cluster.image.has_transactions());
+    assert!(matches!(
+        set(&mut cluster, 2, UpdateType::Upgrade),
+        Err(FeatureProblem::Broker { .. })
+    ));
+    cluster.run(|c| c.unregister_broker(BrokerId(2), epoch)).unwrap();
+    set(&mut cluster, 2, UpdateType::Upgrade).unwrap();
+
+    cluster.create(crate::metadata::TRANSACTION_STATE, 1, 1);
+    set(&mut cluster, 1, UpdateType::SafeDowngrade).unwrap();
+    assert_eq!(set(&mut cluster, 0, UpdateType::SafeDowngrade), Err(FeatureProblem::Transactions));
+    set(&mut cluster, 0, UpdateType::UnsafeDowngrade).unwrap();
 }

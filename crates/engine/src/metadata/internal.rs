@@ -44,13 +44,17 @@ pub fn new_internal_topic(
         other => panic!("{other} is not internal"),
     };
     let live = i16::try_from(live_brokers).unwrap_or(i16::MAX).max(1);
-    let configs = [
+    let mut configs = vec![
         ("cleanup.policy", "compact".to_owned()),
         ("compression.type", "producer".to_owned()),
         ("segment.bytes", segment_bytes.to_string()),
         // What a group or a transaction was told is on disk before it is told.
         ("klamm.durability", "fsync".to_owned()),
     ];
+    let min_isr = broker.transaction_topic_min_isr;
+    if topic == TRANSACTION_STATE && min_isr < replication_factor.min(live).into() {
+        configs.push(("min.insync.replicas", min_isr.to_string()));
+    }
     NewTopic {
         name: topic.to_owned(),
         partitions,

@@ -46,7 +46,7 @@ pub use configs::{
 pub use controller::{Controller, Decision};
 pub use features::{
     FEATURES, Feature, FeatureProblem, FeatureUpdate, LevelTooLow, METADATA_VERSION,
-    SupportedFeature, UpdateFeaturesError, UpdateType,
+    SupportedFeature, TRANSACTION_VERSION, UpdateFeaturesError, UpdateType,
 };
 pub use health::{PartitionChanges, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};

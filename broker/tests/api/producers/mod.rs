@@ -1,5 +1,7 @@
 //! InitProducerId, and how many producers are remembered.
 
+mod transactions;
+
 use std::ops::Range;
 use std::path::Path;
 

@@ -1,0 +1,26 @@
+//! Answers ApiKey 25, AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
+
+use engine::TopicPartition;
+use engine::metadata::CONSUMER_OFFSETS;
+use engine::txn::{Operation, ProducerEpoch};
+use wire::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ErrorCode};
+
+use super::super::context::RequestContext;
+use super::super::group::find_coordinator::coordinator_partition;
+use super::{compatible, coordinate};
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: AddOffsetsToTxnRequest,
+) -> AddOffsetsToTxnResponse {
+    let code = add(&call, &request).await.err().unwrap_or(ErrorCode::None);
+    AddOffsetsToTxnResponse { error_code: compatible(&call, code.number()), ..Default::default() }
+}
+
+async fn add(call: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    let found = coordinator_partition(call, CONSUMER_OFFSETS, &request.group_id).await;
+    let partition = TopicPartition::new(CONSUMER_OFFSETS, found.map_err(|(code, _)| code)?.index);
+    let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
+    let operation = Operation::Add(producer, vec![partition]);
+    coordinate(call, &request.transactional_id, operation).await.map(drop)
+}

@@ -1,0 +1,28 @@
+//! Answers ApiKey 26, EndTxn, once the decision is replicated. The markers follow asynchronously.
+
+use engine::txn::{Operation, ProducerEpoch};
+use wire::{EndTxnRequest, EndTxnResponse};
+
+use super::super::context::RequestContext;
+use super::{compatible, coordinate};
+
+/// From this version on, each transaction has its own epoch (KIP-890).
+const BUMP_SINCE: i16 = 5;
+
+pub(crate) async fn handle(call: RequestContext, request: EndTxnRequest) -> EndTxnResponse {
+    let operation = Operation::End {
+        producer: ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch },
+        commit: request.committed,
+        bump: call.version >= BUMP_SINCE,
+    };
+    match coordinate(&call, &request.transactional_id, operation).await {
+        Ok(next) => EndTxnResponse {
+            producer_id: next.id,
+            producer_epoch: next.epoch,
+            ..Default::default()
+        },
+        Err(code) => {
+            EndTxnResponse { error_code: compatible(&call, code.number()), ..Default::default() }
+        }
+    }
+}

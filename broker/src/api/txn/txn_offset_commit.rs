@@ -1,0 +1,118 @@
+//! Answers ApiKey 28, TxnOffsetCommit: offsets that take effect when their transaction commits.
+
+use std::sync::Arc;
+
+use engine::TopicPartition;
+use engine::group::{CommitRequest, GroupError, MemberRef, OffsetToCommit};
+use engine::metadata::Topic;
+use engine::txn::ProducerEpoch;
+use wire::txn_offset_commit::request::TxnOffsetCommitRequestTopic;
+use wire::txn_offset_commit::response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use wire::{ErrorCode, Str, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
+use super::super::context::RequestContext;
+use super::super::offsets::commit_timeout;
+use super::compatible;
+use crate::errors::KafkaCode;
+use crate::metadata::State;
+use crate::shard::transactions::{Writer, commit_offsets};
+
+/// From this version on, the client sends no AddOffsetsToTxn (KIP-890).
+const IMPLICIT_ADD_SINCE: i16 = 5;
+/// Adds topic ids and `GROUP_ID_NOT_FOUND` (KIP-1319).
+const IDS_SINCE: i16 = 6;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
+    let state = call.state();
+    let mut offsets = Vec::new();
+    for topic in &request.topics {
+        offsets.extend(topic.partitions.iter().filter_map(|partition| {
+            let known = find(&state, topic, partition.partition_index, call.version).ok()?;
+            Some(OffsetToCommit {
+                partition: TopicPartition::new(Arc::clone(&known.name), partition.partition_index),
+                topic_id: known.id,
+                offset: partition.committed_offset,
+                leader_epoch: partition.committed_leader_epoch,
+                metadata: Arc::from(partition.committed_metadata.as_deref().unwrap_or_default()),
+            })
+        }));
+    }
+    let count = offsets.len();
+    let codes = commit(&call, &request, offsets).await;
+    let mut codes = codes.unwrap_or_else(|code| vec![code; count]).into_iter();
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| {
+            let unknown = find(&state, topic, partition.partition_index, call.version).err();
+            let code = unknown.or_else(|| codes.next()).expect("each offset has a result");
+            TxnOffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
+                error_code: compatible(&call, code.number()),
+                ..Default::default()
+            }
+        });
+        TxnOffsetCommitResponseTopic {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn find<'s>(
+    state: &'s State,
+    topic: &TxnOffsetCommitRequestTopic,
+    index: i32,
+    version: i16,
+) -> Result<&'s Arc<Topic>, ErrorCode> {
+    let known = if version >= IDS_SINCE {
+        Some(state.image.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?)
+    } else {
+        state.image.topic(&topic.name)
+    };
+    known.filter(|it| it.partition(index).is_some()).ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+/// Returns a code for each offset, or one for all.
+async fn commit(
+    call: &RequestContext,
+    request: &TxnOffsetCommitRequest,
+    offsets: Vec<OffsetToCommit>,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    if offsets.is_empty() {
+        return Ok(Vec::new());
+    }
+    let writer = Writer {
+        // Copied, so that a waiting write does not keep the frame in memory.
+        transactional_id: Str::from(&*request.transactional_id),
+        producer: ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch },
+        adds_partition: call.version >= IMPLICIT_ADD_SINCE,
+    };
+    let member = MemberRef {
+        member_id: Arc::from(&*request.member_id),
+        instance_id: request.group_instance_id.as_deref().map(Arc::from),
+        generation: request.generation_id_or_member_epoch,
+    };
+    let commit =
+        CommitRequest { group: Arc::from(&*request.group_id), member, retention_ms: None, offsets };
+    let timeout = call.node().world.clock.sleep(commit_timeout(call));
+    let reply = tokio::select! {
+        biased;
+        reply = commit_offsets(call.shard(), writer, commit) => reply?,
+        () = timeout => return Err(ErrorCode::CoordinatorNotAvailable),
+    };
+    let codes = reply.partitions.iter().map(|(_, error)| match error {
+        None => ErrorCode::None,
+        Some(GroupError::GroupIdNotFound) if call.version < IDS_SINCE => {
+            ErrorCode::IllegalGeneration
+        }
+        Some(error) => KafkaCode::code(error),
+    });
+    Ok(codes.collect())
+}

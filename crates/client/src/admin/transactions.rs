@@ -1,0 +1,220 @@
+//! Lists, describes and aborts transactions (KIP-664).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wire::describe_producers::request::TopicRequest;
+use wire::write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use wire::{
+    DescribeProducersRequest, DescribeTransactionsRequest, ErrorCode, ListTransactionsRequest,
+    WriteTxnMarkersRequest,
+};
+
+use super::Admin;
+use crate::{Error, TopicPartition};
+
+/// The coordinators' topic. It exists once transactions have been used.
+pub const STATE_TOPIC: &str = "__transaction_state";
+
+/// A transactional id in a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionListing {
+    /// The transactional id.
+    pub id: String,
+    /// Kafka's name of the state.
+    pub state: String,
+    /// The current producer id.
+    pub producer_id: i64,
+    /// The broker that coordinates it.
+    pub coordinator: i32,
+}
+
+/// A transactional id, as its coordinator sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionDescription {
+    /// The fields that a list has too.
+    pub listing: TransactionListing,
+    /// The current epoch.
+    pub producer_epoch: i16,
+    /// How long a transaction may stay open.
+    pub timeout_ms: i32,
+    /// When the last transaction started.
+    pub started_ms: Option<i64>,
+    /// The partitions of the current transaction.
+    pub partitions: BTreeSet<TopicPartition>,
+}
+
+/// An open transaction, as a partition's leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenTransaction {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The producer.
+    pub producer_id: i64,
+    /// Its epoch.
+    pub producer_epoch: i16,
+    /// The coordinator epoch of its last marker, or -1.
+    pub coordinator_epoch: i32,
+    /// The transaction's first offset.
+    pub first_offset: i64,
+}
+
+impl Admin {
+    /// The transactional ids of these producers, or all for an empty slice, sorted.
+    ///
+    /// # Errors
+    /// If a coordinator is unavailable, so that the list would be incomplete.
+    pub async fn list_transactions(
+        &self,
+        producer_ids: &[i64],
+    ) -> Result<Vec<TransactionListing>, Error> {
+        let request = ListTransactionsRequest {
+            producer_id_filters: producer_ids.to_vec(),
+            ..Default::default()
+        };
+        let attempt = async || {
+            let metadata = self.cluster.metadata(Some(&[STATE_TOPIC.to_owned()])).await?;
+            let mut partitions = metadata.topics.values().flat_map(|it| it.partitions.values());
+            if partitions.any(|partition| partition.leader.is_none()) {
+                return Err(Error::refused(STATE_TOPIC, ErrorCode::LeaderNotAvailable));
+            }
+            let mut all = BTreeMap::new();
+            for &coordinator in metadata.brokers.keys() {
+                let response = self.cluster.ask_broker(coordinator, &request).await?;
+                Error::check(response.error_code, || format!("broker {coordinator}"), None)?;
+                for it in response.transaction_states {
+                    let listing = TransactionListing {
+                        id: it.transactional_id.to_string(),
+                        state: it.transaction_state.to_string(),
+                        producer_id: it.producer_id,
+                        coordinator,
+                    };
+                    all.insert(it.transactional_id, listing);
+                }
+            }
+            Ok(all.into_values().collect())
+        };
+        self.cluster.retry(attempt).await
+    }
+
+    /// Describes a transactional id.
+    ///
+    /// # Errors
+    /// `TRANSACTIONAL_ID_NOT_FOUND` if it does not exist.
+    pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription, Error> {
+        let request = DescribeTransactionsRequest {
+            transactional_ids: vec![id.into()],
+            ..Default::default()
+        };
+        let about = || format!("transactional id {id}");
+        let not_found = || Error::refused(about(), ErrorCode::TransactionalIdNotFound);
+        let attempt = async || {
+            // Looking for the coordinator would create the topic.
+            let topic = self.cluster.topic(STATE_TOPIC, false).await;
+            if topic.is_err_and(|it| it.code() == Some(ErrorCode::UnknownTopicOrPartition)) {
+                return Err(not_found());
+            }
+            let coordinator = self.cluster.transaction_coordinator(id).await?;
+            let response = self.cluster.ask_broker(coordinator, &request).await?;
+            let found = response.transaction_states.first().ok_or_else(not_found)?;
+            Error::check(found.error_code, about, None)?;
+            let partitions = found.topics.iter().flat_map(|it| {
+                it.partitions.iter().map(|index| TopicPartition::new(&*it.topic, *index))
+            });
+            Ok(TransactionDescription {
+                listing: TransactionListing {
+                    id: id.to_owned(),
+                    state: found.transaction_state.to_string(),
+                    producer_id: found.producer_id,
+                    coordinator,
+                },
+                producer_epoch: found.producer_epoch,
+                timeout_ms: found.transaction_timeout_ms,
+                started_ms: Some(found.transaction_start_time_ms).filter(|at| *at >= 0),
+                partitions: partitions.collect(),
+            })
+        };
+        self.cluster.retry(attempt).await
+    }
+
+    /// The open transactions of a partition, oldest first.
+    ///
+    /// # Errors
+    /// If its leader is unavailable.
+    pub async fn open_transactions(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<Vec<OpenTransaction>, Error> {
+        let topic = TopicRequest {
+            name: (&partition.topic).into(),
+            partition_indexes: vec![partition.partition],
+            ..Default::default()
+        };
+        let request = DescribeProducersRequest { topics: vec![topic], ..Default::default() };
+        let attempt = async || {
+            let mut open = Vec::new();
+            for leader in self.by_leader([partition]).await?.into_keys() {
+                let response = self.cluster.ask_broker(leader, &request).await?;
+                for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                    Error::check(found.error_code, || partition.to_string(), None)?;
+                    open.extend(found.active_producers.iter().map(|it| OpenTransaction {
+                        partition: partition.clone(),
+                        producer_id: it.producer_id,
+                        producer_epoch: i16::try_from(it.producer_epoch).unwrap_or(-1),
+                        coordinator_epoch: it.coordinator_epoch,
+                        first_offset: it.current_txn_start_offset,
+                    }));
+                }
+            }
+            open.retain(|it| it.first_offset >= 0);
+            open.sort_by_key(|it| it.first_offset);
+            Ok(open)
+        };
+        self.cluster.retry(attempt).await
+    }
+
+    /// The coordinator's transaction that will end `open`. With `None`, it has either just ended or is hanging.
+    ///
+    /// # Errors
+    /// If a coordinator is unavailable.
+    pub async fn owner_of(
+        &self,
+        open: &OpenTransaction,
+    ) -> Result<Option<TransactionDescription>, Error> {
+        let Some(listing) = self.list_transactions(&[open.producer_id]).await?.pop() else {
+            return Ok(None);
+        };
+        let found = self.describe_transaction(&listing.id).await?;
+        Ok(found.partitions.contains(&open.partition).then_some(found))
+    }
+
+    /// Writes an abort marker to one partition. This breaks atomicity unless the transaction is hanging.
+    ///
+    /// # Errors
+    /// If the leader rejects the marker or does not respond.
+    pub async fn abort_hanging_transaction(&self, open: &OpenTransaction) -> Result<(), Error> {
+        let partition = &open.partition;
+        let marker = WritableTxnMarker {
+            producer_id: open.producer_id,
+            producer_epoch: open.producer_epoch,
+            coordinator_epoch: open.coordinator_epoch.max(0),
+            topics: vec![WritableTxnMarkerTopic {
+                name: (&partition.topic).into(),
+                partition_indexes: vec![partition.partition],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
+        let attempt = async || {
+            for leader in self.by_leader([partition]).await?.into_keys() {
+                let response = self.cluster.ask_broker(leader, &request).await?;
+                let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+                for result in topics.flat_map(|topic| &topic.partitions) {
+                    Error::check(result.error_code, || partition.to_string(), None)?;
+                }
+            }
+            Ok(())
+        };
+        self.retry_refused(attempt).await
+    }
+}

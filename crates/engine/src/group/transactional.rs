@@ -1,0 +1,203 @@
+//! TxnOffsetCommit and transaction markers (KIP-98, KIP-447).
+
+use std::collections::BTreeSet;
+
+use super::records::GroupRecord;
+use super::{
+    CommitReply, CommitRequest, Effects, EncodedRecord, GroupError, Groups, RecordError, Reply,
+    Token, offsets,
+};
+use crate::{Now, TopicPartition};
+
+impl Groups {
+    /// Stores offsets as pending. The host appends the records as a transactional batch of this producer.
+    pub fn commit_in_transaction(
+        &mut self,
+        token: Token,
+        producer_id: i64,
+        request: &CommitRequest,
+        now: Now,
+    ) -> Effects {
+        let prepared = self.check_committer(request).and_then(|()| {
+            let (reply, records) = offsets::commit_records(request, &self.config, now);
+            let fits = GroupRecord::fit(&records, &self.config);
+            fits.then_some((reply, records)).ok_or(GroupError::InvalidCommitOffsetSize)
+        });
+        let (reply, records) =
+            prepared.unwrap_or_else(|error| (CommitReply::refused(request, error), Vec::new()));
+        let encoded = records.iter().map(GroupRecord::encode).collect();
+        if !records.is_empty() {
+            self.offsets.begin_batch(&[]);
+        }
+        for record in records {
+            self.hold(producer_id, record);
+        }
+        Effects { records: encoded, replies: vec![(token, Reply::Commit(reply))] }
+    }
+
+    /// Unlike a plain commit, this is allowed during a rebalance, and without a membership.
+    fn check_committer(&mut self, request: &CommitRequest) -> Result<(), GroupError> {
+        let member = &request.member;
+        let Some(group) = self.groups.get_mut(&request.group) else {
+            return if member.generation < 0 { Ok(()) } else { Err(GroupError::GroupIdNotFound) };
+        };
+        let is_anonymous = member.member_id.is_empty() && member.instance_id.is_none();
+        if member.generation < 0 && (is_anonymous || group.members.is_empty()) {
+            return Ok(());
+        }
+        group.check_member(
+            &member.member_id,
+            member.instance_id.as_deref(),
+            Some(member.generation),
+        )?;
+        if member.generation == group.generation {
+            Ok(())
+        } else {
+            Err(GroupError::IllegalGeneration)
+        }
+    }
+
+    /// Replays a record of a transaction that is still open.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub fn apply_pending(
+        &mut self,
+        producer_id: i64,
+        record: &EncodedRecord,
+    ) -> Result<(), RecordError> {
+        if let Some(record) = GroupRecord::decode(record)? {
+            self.hold(producer_id, record);
+        }
+        Ok(())
+    }
+
+    fn hold(&mut self, producer_id: i64, record: GroupRecord) {
+        if let GroupRecord::Offset { group, partition, committed: Some(offset) } = record {
+            self.group_mut(&group);
+            self.offsets.pending.insert(producer_id, group, partition, offset);
+        }
+    }
+
+    /// Applies a marker. The host appends it, and calls [`Groups::committed`] once it is replicated.
+    pub fn end_transaction(&mut self, producer_id: i64, commit: bool) {
+        let records =
+            if commit { self.offsets.pending.records_of(producer_id) } else { Vec::new() };
+        self.offsets.begin_batch(&records);
+        self.offsets.pending.end(producer_id, commit);
+        for record in records {
+            if let GroupRecord::Offset { group, partition, committed: Some(offset) } = record {
+                self.group_mut(&group);
+                self.offsets.insert(group, partition, offset);
+            }
+        }
+    }
+
+    /// The partitions for which an OffsetFetch with `require_stable` gets `UNSTABLE_OFFSET_COMMIT`.
+    pub fn unstable_offsets(&self, group: &str) -> BTreeSet<TopicPartition> {
+        self.offsets.unstable(group)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::super::{
+        GroupConfig, MemberRef, OffsetToCommit, OffsetsWanted, Request, ResetMode, ResetRequest,
+        ResetTarget,
+    };
+    use super::*;
+    use crate::TopicId;
+
+    const NOW: Now = Now { wall_ms: 0, tick: Duration::ZERO };
+
+    fn request(offset: i64) -> CommitRequest {
+        let partition = TopicPartition::new("orders", 0);
+        CommitRequest {
+            group: "g".into(),
+            member: MemberRef { member_id: "".into(), instance_id: None, generation: -1 },
+            retention_ms: None,
+            offsets: vec![OffsetToCommit {
+                partition,
+                topic_id: TopicId::ZERO,
+                offset,
+                leader_epoch: -1,
+                metadata: "".into(),
+            }],
+        }
+    }
+
+    /// Each producer has its id times ten pending.
+    fn with_pending(producers: &[i64]) -> Groups {
+        let mut groups = Groups::new(GroupConfig::default());
+        for id in producers {
+            let _ = groups.commit_in_transaction(Token(0), *id, &request(id * 10), NOW);
+            groups.committed();
+        }
+        groups
+    }
+
+    /// The visible offset, and whether it is stable.
+    fn visible(groups: &mut Groups) -> (Option<i64>, bool) {
+        let offset = groups.fetch_offsets("g", &OffsetsWanted::All).first().map(|it| it.offset);
+        (offset, groups.unstable_offsets("g").is_empty())
+    }
+
+    #[test]
+    fn an_offset_is_unstable_until_its_marker_is_replicated() {
+        let mut groups = with_pending(&[1]);
+        assert!(groups.expire(Now { wall_ms: i64::MAX, ..NOW }).0.records.is_empty());
+        groups.end_transaction(1, true);
+        assert_eq!(visible(&mut groups), (None, false));
+        groups.committed();
+        assert_eq!(visible(&mut groups), (Some(10), true));
+    }
+
+    #[test]
+    fn the_last_committed_record_wins_in_any_order_of_markers() {
+        for (markers, expected) in [
+            ([(1, true), (2, true)], 20),
+            ([(2, true), (1, true)], 20),
+            ([(2, false), (1, true)], 10),
+        ] {
+            let mut groups = with_pending(&[1, 2]);
+            for (producer_id, commit) in markers {
+                groups.end_transaction(producer_id, commit);
+                groups.committed();
+            }
+            assert_eq!(visible(&mut groups), (Some(expected), true));
+        }
+    }
+
+    #[test]
+    fn a_late_marker_does_not_undo_a_reset_commit_or_deletion() {
+        let target = ResetTarget {
+            partition: TopicPartition::new("orders", 0),
+            topic_id: TopicId::ZERO,
+            offset: 3,
+            leader_epoch: -1,
+            metadata: "".into(),
+        };
+        let reset = ResetRequest {
+            group: "g".into(),
+            token: "t".into(),
+            mode: ResetMode::Fence,
+            must_exist: true,
+            expected_generation: None,
+            targets: vec![target],
+        };
+        for (later, expected) in [
+            (Request::Reset(reset), Some(3)),
+            (Request::Commit(request(4)), Some(4)),
+            (Request::DeleteGroup("g".into()), None),
+        ] {
+            let mut groups = with_pending(&[1]);
+            let _ = groups.step(Token(1), later, NOW);
+            groups.committed();
+            groups.end_transaction(1, true);
+            groups.committed();
+            assert_eq!(visible(&mut groups), (expected, true));
+        }
+    }
+}

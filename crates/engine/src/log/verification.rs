@@ -1,0 +1,97 @@
+//! What a partition checks before it appends a transaction's first batch or its marker (KIP-890).
+
+use super::{Producers, SequenceError};
+use crate::txn::ProducerEpoch;
+
+/// The end of a transaction in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Marker {
+    /// The id and epoch to write.
+    pub producer: ProducerEpoch,
+    /// Commit or abort.
+    pub commit: bool,
+    /// Whether the epoch is higher than that of the transaction's records.
+    pub is_bumped: bool,
+    /// The leader epoch of the coordinator's partition.
+    pub coordinator_epoch: i32,
+}
+
+impl Producers {
+    /// Whether this producer's transaction is open here. If not, its coordinator must confirm the next batch.
+    ///
+    /// # Errors
+    /// If the epoch is stale, or if a transaction of an older epoch has lost its marker. Continuing that one could
+    /// commit aborted records.
+    pub fn is_in_transaction(&self, producer: ProducerEpoch) -> Result<bool, SequenceError> {
+        let ProducerEpoch { id: producer_id, epoch: found } = producer;
+        let Some(known) = self.get(producer_id) else { return Ok(false) };
+        match known.transaction_first_offset {
+            _ if found < known.epoch => {
+                Err(SequenceError::StaleEpoch { producer_id, current: known.epoch, found })
+            }
+            Some(first_offset) if found > known.epoch => {
+                Err(SequenceError::OpenTransaction { producer_id, first_offset })
+            }
+            first_offset => Ok(first_offset.is_some()),
+        }
+    }
+
+    /// Checks a marker. A repeated one is accepted as long as no later transaction has started.
+    ///
+    /// # Errors
+    /// If it is from a replaced coordinator, or for an earlier transaction.
+    pub fn verify_marker(&self, marker: Marker) -> Result<(), SequenceError> {
+        let ProducerEpoch { id: producer_id, epoch: found } = marker.producer;
+        let Some(known) = self.get(producer_id) else { return Ok(()) };
+        let needs_higher = marker.is_bumped && known.transaction_first_offset.is_some();
+        if found < known.epoch || (needs_higher && found == known.epoch) {
+            return Err(SequenceError::StaleEpoch { producer_id, current: known.epoch, found });
+        }
+        let (current, found) = (known.coordinator_epoch, marker.coordinator_epoch);
+        if found < current {
+            return Err(SequenceError::StaleCoordinator { producer_id, current, found });
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::record::{BatchBuilder, ControlType, EndMarker, Header, NewRecord};
+
+    use super::*;
+
+    fn data(epoch: i16, sequence: i32, transactional: bool) -> Header {
+        let mut batch = BatchBuilder::default().producer(1, epoch, sequence);
+        batch.transactional = transactional;
+        Header::parse(&batch.push(&NewRecord::new("k", "v", 0)).finish()).unwrap()
+    }
+
+    #[test]
+    fn only_its_own_batches_and_marker_may_follow_in_an_open_transaction() {
+        let mut producers = Producers::default();
+        let (begun, _) = producers.apply(&data(4, 0, true), None, 0).unwrap();
+        assert!(producers.check(&data(4, 1, true)).is_ok());
+        assert!(producers.check(&data(4, 1, false)).is_err());
+        assert!(producers.check(&data(5, 0, true)).is_err());
+        let marker = |epoch, coordinator_epoch| Marker {
+            producer: ProducerEpoch { id: 1, epoch },
+            commit: true,
+            is_bumped: true,
+            coordinator_epoch,
+        };
+        assert!(producers.verify_marker(marker(4, 7)).is_err(), "it ended the previous one");
+        assert!(producers.verify_marker(marker(5, 7)).is_ok());
+
+        let open = producers.clone();
+        let end = EndMarker { kind: ControlType::Commit, coordinator_epoch: 7 };
+        let header = Header::parse(&BatchBuilder::end_marker(1, 5, end, 0)).unwrap();
+        let (ended, _) = producers.apply(&header, Some(end), 0).unwrap();
+        assert!(producers.verify_marker(marker(5, 7)).is_ok(), "a retry");
+        assert!(producers.verify_marker(marker(5, 6)).is_err());
+        producers.undo(ended);
+        assert_eq!(producers, open);
+        producers.undo(begun);
+        assert_eq!(producers, Producers::default());
+    }
+}

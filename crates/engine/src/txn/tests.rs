@@ -1,0 +1,217 @@
+//! The coordinator's transitions, with failovers through its encoded log.
+
+use proptest::prelude::*;
+use wire::record::{Batch, BatchBuilder, Limits};
+
+use super::*;
+use crate::TopicPartition;
+
+const CONFIG: TxnConfig = TxnConfig { max_timeout_ms: 60_000, expiration_ms: 1_000_000 };
+const TIMEOUT_MS: i32 = 10_000;
+const LAST_EPOCH: i16 = i16::MAX - 1;
+
+struct Host {
+    coordinator: Transactions,
+    log: BatchBuilder,
+    markers: Vec<Markers>,
+    replies: BTreeMap<Token, Reply>,
+    requests: u64,
+    may_grow: bool,
+    now: Now,
+}
+
+impl Host {
+    /// A coordinator whose one transactional id is at `epoch`.
+    fn at(epoch: i16) -> (Self, ProducerEpoch) {
+        let producer = ProducerEpoch { id: 0, epoch };
+        let mut host = Self {
+            coordinator: Transactions::new(CONFIG),
+            log: BatchBuilder::default(),
+            markers: Vec::new(),
+            replies: BTreeMap::new(),
+            requests: 0,
+            may_grow: true,
+            now: Now { wall_ms: 0, tick: Duration::ZERO },
+        };
+        host.log.push(&records::encode("id", Some(&Transaction::new(producer, TIMEOUT_MS))));
+        host.fail_over();
+        (host, producer)
+    }
+
+    fn execute(&mut self, effects: Effects) {
+        for record in &effects.records {
+            self.log.push(record);
+        }
+        self.markers.extend(effects.markers);
+        for (token, reply) in effects.replies {
+            assert!(self.replies.insert(token, reply).is_none());
+        }
+    }
+
+    fn fail_over(&mut self) {
+        self.coordinator = Transactions::new(CONFIG);
+        self.markers.clear();
+        let bytes = self.log.finish();
+        for record in &Batch::parse(&bytes).unwrap().records(Limits::default()).unwrap() {
+            self.coordinator.apply(&record.unwrap()).unwrap();
+        }
+        let effects = self.coordinator.loaded(self.now);
+        self.execute(effects);
+    }
+
+    fn send(&mut self, operation: Operation) -> Token {
+        self.requests += 1;
+        let spare_producer_id = self.requests.try_into().ok();
+        let request =
+            Request { id: "id".into(), operation, spare_producer_id, may_grow: self.may_grow };
+        let effects = self.coordinator.step(Token(self.requests), request, self.now);
+        self.execute(effects);
+        Token(self.requests)
+    }
+
+    /// Sends a request, and writes the markers if it waits for them.
+    fn ask(&mut self, operation: Operation) -> Reply {
+        let token = self.send(operation);
+        if !self.replies.contains_key(&token) {
+            self.complete();
+        }
+        self.replies[&token]
+    }
+
+    fn complete(&mut self) -> Markers {
+        let markers = self.markers.remove(0);
+        self.send(Operation::Complete);
+        markers
+    }
+
+    fn advance(&mut self, ms: i32) {
+        self.now.wall_ms += i64::from(ms);
+        self.now.tick += Duration::from_millis(ms.try_into().unwrap());
+        let effects = self.coordinator.tick(self.now);
+        self.execute(effects);
+    }
+}
+
+fn init(expected: Option<ProducerEpoch>) -> Operation {
+    Operation::Init { timeout_ms: TIMEOUT_MS, expected }
+}
+
+fn add(producer: ProducerEpoch) -> Operation {
+    Operation::Add(producer, vec![TopicPartition::new("orders", 0)])
+}
+
+fn end(producer: ProducerEpoch, commit: bool, bump: bool) -> Operation {
+    Operation::End { producer, commit, bump }
+}
+
+#[test]
+fn a_commit_survives_failovers_and_can_be_retried_but_not_reversed() {
+    for (epoch, bump) in [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)] {
+        let (mut host, producer) = Host::at(epoch);
+        assert_eq!(host.ask(end(producer, true, bump)), Err(TxnError::InvalidState));
+        host.ask(add(producer)).unwrap();
+        let next = host.ask(end(producer, true, bump)).unwrap();
+        assert_eq!(next.id != producer.id, bump && epoch == LAST_EPOCH);
+        host.fail_over();
+        assert_eq!(host.ask(end(producer, true, bump)), Ok(next));
+        let markers = host.complete();
+        assert!(markers.commit);
+        assert_eq!(markers.producer, ProducerEpoch { id: 0, epoch: epoch + i16::from(bump) });
+        host.advance(1000);
+        host.fail_over();
+        assert_eq!(host.markers, []);
+        assert_eq!(host.ask(end(producer, true, bump)), Ok(next));
+        assert_eq!(host.ask(end(producer, false, bump)), Err(TxnError::InvalidState));
+        assert_eq!(host.ask(add(next)), Ok(next));
+    }
+}
+
+#[test]
+fn back_to_back_transactions_write_two_records_each() {
+    let (mut host, mut producer) = Host::at(LAST_EPOCH - 5);
+    for _ in 0..10 {
+        host.ask(add(producer)).unwrap();
+        producer = host.ask(end(producer, true, true)).unwrap();
+    }
+    assert_eq!(host.log.count(), 1 + 20);
+}
+
+#[test]
+fn a_request_waits_for_markers_only_briefly() {
+    let (mut host, producer) = Host::at(0);
+    host.ask(add(producer)).unwrap();
+    host.ask(end(producer, true, false)).unwrap();
+    let tokens: Vec<_> = (0..=WAITING_MAX).map(|_| host.send(add(producer))).collect();
+    assert_eq!(tokens.iter().filter(|token| host.replies.contains_key(token)).count(), 1);
+    host.advance(500);
+    assert!(tokens.iter().all(|token| host.replies[token] == Err(TxnError::Concurrent)));
+}
+
+#[test]
+fn a_timeout_aborts_and_the_owner_recovers_even_at_the_last_epoch() {
+    for (epoch, by_abort) in [(0, false), (0, true), (LAST_EPOCH, false), (LAST_EPOCH, true)] {
+        let (mut host, producer) = Host::at(epoch);
+        host.ask(add(producer)).unwrap();
+        host.advance(TIMEOUT_MS - 1);
+        host.fail_over();
+        assert_eq!(host.markers, []);
+        host.advance(1);
+        assert!(!host.markers[0].commit && host.markers[0].is_bumped);
+        assert_eq!(host.ask(end(producer, true, by_abort)), Err(TxnError::Fenced));
+        let recover = if by_abort { end(producer, false, true) } else { init(Some(producer)) };
+        let next = host.ask(recover.clone()).unwrap();
+        host.fail_over();
+        assert_eq!(host.ask(recover), Ok(next));
+        assert_eq!(host.ask(add(next)), Ok(next));
+    }
+}
+
+#[test]
+fn state_is_bounded_and_only_idle_ids_expire() {
+    let (mut host, producer) = Host::at(0);
+    let many = (0..140_000).map(|index| TopicPartition::new("orders", index)).collect();
+    assert_eq!(host.ask(Operation::Add(producer, many)), Err(TxnError::TooManyPartitions));
+    host.ask(add(producer)).unwrap();
+    let later = Now { wall_ms: CONFIG.expiration_ms, ..host.now };
+    assert!(host.coordinator.expire(later).0.records.is_empty());
+    host.may_grow = false;
+    host.ask(end(producer, true, false)).unwrap();
+    assert_eq!(host.ask(add(producer)), Err(TxnError::OutOfMemory));
+    let (effects, _) = host.coordinator.expire(later);
+    host.execute(effects);
+    host.fail_over();
+    assert_eq!(host.coordinator.estimated_bytes(), 0);
+    assert_eq!(host.ask(add(producer)), Err(TxnError::UnknownProducer));
+    assert_eq!(host.ask(init(None)), Err(TxnError::OutOfMemory));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn near_epoch_exhaustion_the_owner_always_recovers_and_replaced_instances_never_do(
+        steps in prop::collection::vec((0..7, any::<bool>(), any::<bool>()), 0..40),
+    ) {
+        let (mut host, mut owner) = Host::at(LAST_EPOCH - 3);
+        let mut replaced = Vec::new();
+        for (step, commit, bump) in steps {
+            match step {
+                0 | 1 => owner = host.ask(add(owner)).unwrap_or(owner),
+                2 => owner = host.ask(end(owner, commit, bump)).unwrap_or(owner),
+                3 => owner = host.ask(init(Some(owner))).unwrap(),
+                4 => replaced.push(std::mem::replace(&mut owner, host.ask(init(None)).unwrap())),
+                5 => host.advance(TIMEOUT_MS),
+                _ => host.fail_over(),
+            }
+            prop_assert!(owner.epoch <= LAST_EPOCH && host.markers.len() <= 1);
+            for old in &replaced {
+                for operation in [add(*old), end(*old, commit, bump), init(Some(*old))] {
+                    prop_assert!(host.ask(operation).is_err());
+                }
+            }
+        }
+    }
+}
