@@ -43,6 +43,9 @@ pub(crate) enum Command {
     Topic(commands::topic::TopicArgs),
     /// List, describe, reset and delete consumer groups
     Group(commands::group::GroupArgs),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(commands::txn::TxnCommand),
     /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -91,6 +94,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Cluster(args) => commands::cluster::run(&args),
         Command::Topic(args) => commands::topic::run(&args),
         Command::Group(args) => commands::group::run(&args),
+        Command::Txn(command) => commands::txn::run(&command),
         Command::Tier(args) => commands::tier::run(&args),
         Command::User(args) => access::user::run(&args),
         Command::Acl(args) => access::acl::run(&args),

@@ -216,3 +216,29 @@ fn quorum(tools: &Tools) -> Result<()> {
     ensure!(roles("Leader") == 1 && roles("Follower") == 2, "{said}");
     Ok(())
 }
+
+#[test]
+fn kafka_transactions_lists_describes_and_aborts() -> Result<()> {
+    let Some(tools) = Tools::start()? else { return Ok(()) };
+    tools.cluster.create_topic(TOPIC, 1)?;
+    let open_transaction = || tools.cluster.open_transaction("billing", TOPIC);
+    let run = |line: &str| {
+        let arguments: Vec<_> = line.split(' ').collect();
+        tools.run("org.apache.kafka.tools.TransactionsCommand", &arguments)
+    };
+    open_transaction()?;
+    ensure!(run("describe --transactional-id billing")?.contains("order-placed-0"));
+    run("forceTerminateTransaction --transactionalId billing")?;
+    ensure!(run("list")?.contains("Empty"));
+
+    let offset = open_transaction()?;
+    tools.cluster.does("topic delete __transaction_state --yes")?;
+    let partition = format!("--topic {TOPIC} --partition 0");
+    ensure!(
+        run(&format!("find-hanging {partition} --max-transaction-timeout 1"))?
+            .contains("\norder-placed")
+    );
+    run(&format!("abort {partition} --start-offset {offset}"))?;
+    ensure!(run(&format!("describe-producers {partition}"))?.contains("None"));
+    Ok(())
+}

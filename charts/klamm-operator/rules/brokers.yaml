@@ -386,3 +386,17 @@ groups:
             Clients of {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} keep exceeding their {{ $labels.quota }} quota
           description: Brokers delay their requests, so they may fall behind or time out.
           runbook_url: docs/runbooks/clients-throttled.md
+
+      - alert: KlammTransactionStuck
+        expr: |
+          max by (namespace, klamm_io_cluster, topic, partition, producer_id) (klamm_transaction_idle_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A transaction of producer {{ $labels.producer_id }} blocks {{ $labels.topic }}-{{ $labels.partition }} in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+          description: >-
+            The transaction has been idle for over 15 minutes. Consumers with read_committed cannot read past its first
+            record until it ends.
+          runbook_url: docs/runbooks/transaction-stuck.md

@@ -16,3 +16,4 @@ pub(crate) mod report;
 pub(crate) mod tier;
 pub(crate) mod top;
 pub(crate) mod topic;
+pub(crate) mod txn;

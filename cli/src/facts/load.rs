@@ -40,6 +40,7 @@ pub(crate) async fn load(admin: &Admin, groups_max: usize) -> Result<Facts, Erro
     // Before the ends: what has been committed by then lies before them, unless records are lost.
     add_groups(admin, groups_max, &mut facts).await;
     add_offsets(admin, OffsetAt::Latest, &mut facts, |found, end| found.end = Some(end)).await;
+    super::transactions::add_markers(admin, &mut facts).await;
     Ok(facts)
 }
 

@@ -4,6 +4,7 @@
 //! ```text
 //! load.rs       what partitions and groups carry, as any broker that speaks Kafka tells it
 //! standing.rs   what operating takes besides: settings, votes, levels, who is taken out of service
+//! transactions.rs   open transactions that hold back partitions
 //! growth.rs     two looks, a while apart: what has come, and who has read
 //! rows.rs       a line for each broker, topic and group
 //! http.rs       the page `/metrics` of a broker, and what time it is there
@@ -26,6 +27,7 @@ mod load;
 mod look;
 pub(crate) mod rows;
 pub(crate) mod standing;
+pub(crate) mod transactions;
 
 pub(crate) use load::load;
 pub(crate) use look::LookArgs;
@@ -54,6 +56,8 @@ pub(crate) struct Facts {
     pub(crate) topics: BTreeMap<String, TopicFacts>,
     /// The groups, by id.
     pub(crate) groups: BTreeMap<String, GroupFacts>,
+    /// The oldest open transaction of partitions that have one.
+    pub(crate) transactions: Vec<transactions::TransactionFacts>,
     /// Who votes about the metadata, and how far each is.
     pub(crate) voters: Vec<VoterFacts>,
     /// Features with their levels, by name.
@@ -210,6 +214,8 @@ pub(crate) struct OffsetFacts {
     pub(crate) moved: Option<i64>,
     /// How old the first record is that it has not read; nothing if it has read all, or nobody tells.
     pub(crate) behind_ms: Option<i64>,
+    /// Whether only transaction markers follow the committed offset.
+    pub(crate) has_only_markers: bool,
 }
 
 /// Who votes about the metadata.
@@ -294,7 +300,7 @@ impl Facts {
     /// How many records a group has yet to read in a partition. Of one that is gone there is nothing to read.
     pub(crate) fn lag(&self, of: &OffsetFacts) -> i64 {
         let end = self.partition(&of.topic, of.partition).and_then(|it| it.end);
-        end.map_or(0, |end| (end - of.committed).max(0))
+        end.filter(|_| !of.has_only_markers).map_or(0, |end| (end - of.committed).max(0))
     }
 
     /// So many records in a second, if they were counted while it was watched.

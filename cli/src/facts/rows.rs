@@ -226,6 +226,7 @@ mod tests {
         let partitions = [(0, partition(1, &[1, 2], 50, 20)), (1, partition(2, &[2], 30, 0))];
         let topic = TopicFacts { partitions: partitions.into(), ..Default::default() };
         let offset = |partition, committed, moved| OffsetFacts {
+            has_only_markers: false,
             topic: "orders".to_owned(),
             partition,
             committed,

@@ -42,6 +42,7 @@ pub(crate) async fn gather(admin: &Admin, watch: Duration) -> Result<Facts, Erro
     add_offsets(admin, OffsetAt::Earliest, &mut facts, |found, start| found.start = Some(start))
         .await;
     add_moves(admin, &mut facts).await;
+    super::transactions::add_open(admin, &mut facts).await;
     add_topic_settings(admin, &mut facts).await;
     if facts.topics.values().any(TopicFacts::is_tiered) {
         let put = |found: &mut PartitionFacts, start| found.local_start = Some(start);

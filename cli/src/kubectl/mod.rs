@@ -13,12 +13,12 @@
 //! report.rs    all of it in one file, with Events and logs
 //! ```
 //!
-//! `produce`, `consume`, `topic`, `group`, `tier`, `cluster` and `top` are those of `klamm`, behind a forward that
+//! `produce`, `consume`, `topic`, `group`, `txn`, `tier`, `cluster` and `top` are those of `klamm`, behind a forward that
 //! lasts as long as they do.
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::commands::{access, cluster, consume, doctor, group, produce, tier, top, topic};
+use crate::commands::{access, cluster, consume, doctor, group, produce, tier, top, topic, txn};
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::options::Wait;
@@ -92,6 +92,9 @@ enum Command {
     Topic(topic::TopicArgs),
     /// List, describe, reset and delete consumer groups
     Group(group::GroupArgs),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(txn::TxnCommand),
     /// Inspect and maintain tiered storage
     Tier(tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -163,6 +166,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::User(args) => forwarded(&|| access::user::run(&args)),
         Command::Acl(args) => forwarded(&|| access::acl::run(&args)),
         Command::Quota(args) => forwarded(&|| access::quota::run(&args)),
+        Command::Txn(command) => forwarded(&|| txn::run(&command)),
         Command::Tier(args) => forwarded(&|| tier::run(&args)),
     }
 }

@@ -14,4 +14,5 @@ mod proxies;
 mod repair;
 mod seeing;
 mod settings;
+mod transactions;
 mod up;

@@ -4,6 +4,7 @@ mod clients;
 pub mod partitions;
 mod product;
 pub mod segments;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -119,6 +119,12 @@ const MISHAPS: &[Mishap] = &[
         happens: reader_is_stuck,
         raises: &["KlammGroupMissesRecords", "KlammGroupStalled"],
     },
+    Mishap {
+        name: "transaction-stuck",
+        brokers: 1,
+        happens: |scene| scene.cluster.open_transaction("billing", TOPIC).map(drop),
+        raises: &["KlammTransactionStuck"],
+    },
 ];
 
 /// The names of the mishaps.

@@ -14,6 +14,9 @@ impl Position {
     /// Records that the group has not read; `None` without a committed offset. What retention dropped
     /// cannot be read any more, and does not count.
     pub fn lag(self) -> Option<i64> {
+        if self.has_only_markers {
+            return Some(0);
+        }
         self.committed.map(|committed| (self.end - committed.max(self.start)).max(0))
     }
 }
@@ -92,7 +95,7 @@ mod tests {
     use super::*;
 
     fn at(start: i64, end: i64, committed: Option<i64>) -> Position {
-        Position { start, end, committed }
+        Position { start, end, committed, has_only_markers: false }
     }
 
     #[test]

@@ -73,6 +73,8 @@ pub struct Position {
     pub end: i64,
     /// Where the group goes on; `None` if it never committed.
     pub committed: Option<i64>,
+    /// Whether only transaction markers follow the committed offset.
+    pub has_only_markers: bool,
 }
 
 /// What an open reset needs to know.

@@ -78,12 +78,16 @@ async fn positions(
         .collect();
     let starts = admin.offsets(OffsetAt::Start, all.clone()).await?;
     let ends = admin.offsets(OffsetAt::End, all).await?;
+    let unread =
+        committed.iter().filter_map(|(at, from)| Some((at.clone(), *from..*ends.get(at)?)));
+    let only_markers = admin.only_markers(unread.collect()).await?;
     Ok(starts
         .into_iter()
         .filter_map(|(partition, start)| {
             let end = *ends.get(&partition)?;
             let committed = committed.get(&partition).copied();
-            Some((partition, Position { start, end, committed }))
+            let has_only_markers = only_markers.contains(&partition);
+            Some((partition, Position { start, end, committed, has_only_markers }))
         })
         .collect())
 }

@@ -7,8 +7,8 @@ use client::admin::{BrokerStanding, DrainMode};
 use client::cluster::split_address;
 use client::{Admin, Error, TopicPartition};
 
-/// The topic that brokers make themselves, and nobody declares.
-const INTERNAL: &str = "__consumer_offsets";
+/// The topics that brokers create themselves.
+const INTERNAL: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
 /// Gives each of `heirs` a vote, if any of `leaving` has one to lose. Says so while one of them is not there, for people.
 ///
@@ -49,7 +49,9 @@ pub async fn empty(admin: &Admin, leaving: &BTreeSet<i32>) -> Result<Option<Stri
     let held: i32 = going.iter().map(|broker| broker.replicas).sum();
     if held > 0 {
         let staying: Vec<i32> = staying.iter().map(|broker| broker.id).collect();
-        narrow_internal(admin, &staying).await?;
+        for topic in INTERNAL {
+            narrow_internal(admin, topic, &staying).await?;
+        }
         return Ok(Some(text(leaving, held, &going)));
     }
     for broker in going.iter().filter(|broker| broker.is_voter) {
@@ -72,13 +74,13 @@ fn text(leaving: &BTreeSet<i32>, held: i32, going: &[&BrokerStanding]) -> String
 }
 
 /// Has the internal topic no more replicas than brokers will be left.
-async fn narrow_internal(admin: &Admin, staying: &[i32]) -> Result<(), Error> {
-    let metadata = admin.topics(Some(&[INTERNAL.to_owned()])).await?;
-    let Some(topic) = metadata.topics.get(INTERNAL) else { return Ok(()) };
+async fn narrow_internal(admin: &Admin, internal: &str, staying: &[i32]) -> Result<(), Error> {
+    let metadata = admin.topics(Some(&[internal.to_owned()])).await?;
+    let Some(topic) = metadata.topics.get(internal) else { return Ok(()) };
     let moving = admin.list_moves().await?;
     let mut moves = BTreeMap::new();
     for (index, partition) in &topic.partitions {
-        let name = TopicPartition::new(INTERNAL, *index);
+        let name = TopicPartition::new(internal, *index);
         let stays = |id: &i32| staying.contains(id) && partition.isr.contains(id);
         let kept: Vec<i32> = partition.replicas.iter().copied().filter(stays).collect();
         let is_too_wide = partition.replicas.len() > staying.len();

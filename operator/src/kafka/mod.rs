@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
+use std::ops::Range;
 use std::pin::Pin;
 
 pub use client::admin::{
@@ -130,6 +131,12 @@ pub trait Admin {
     /// When the first record at each offset or behind it was written, milliseconds since the Unix epoch. A partition
     /// that has none is left out.
     fn timestamps(&self, of: BTreeMap<Partition, i64>) -> Asked<'_, BTreeMap<Partition, i64>>;
+
+    /// The partitions whose unread offsets hold only transaction markers.
+    fn only_markers(
+        &self,
+        unread: BTreeMap<Partition, Range<i64>>,
+    ) -> Asked<'_, BTreeSet<Partition>>;
 
     /// Moves committed offsets, exactly once per token (private key 10000). A token that was carried
     /// out before is answered with what it did then. Refused with [`Refusal::GroupNotEmpty`] if the

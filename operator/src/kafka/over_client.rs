@@ -3,6 +3,7 @@
 //! Nothing is decided here; each method translates one request and its refusal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use client::TopicPartition;
@@ -153,14 +154,25 @@ impl Admin for client::Admin {
     fn newer_level(&self) -> Asked<'_, Option<i16>> {
         Box::pin(async move {
             let features = self.features().await.map_err(refused)?;
-            Ok(features.get(METADATA_VERSION).and_then(newer_level))
+            // An upgrade is identified by its metadata level, even if only another feature is behind.
+            let is_pending = features.values().any(|feature| newer_level(feature).is_some());
+            let metadata = features.get(METADATA_VERSION).filter(|_| is_pending);
+            Ok(metadata.map(|it| newer_level(it).unwrap_or(it.finalized)))
         })
     }
 
     fn finalize(&self, level: i16) -> Asked<'_, ()> {
         Box::pin(async move {
-            let updated = self.update_feature(METADATA_VERSION, level, LevelChange::Upgrade, false);
-            updated.await.map_err(refused)
+            for (name, feature) in self.features().await.map_err(refused)? {
+                let target =
+                    if name == METADATA_VERSION { Some(level) } else { newer_level(&feature) };
+                if let Some(target) = target {
+                    self.update_feature(&name, target, LevelChange::Upgrade, false)
+                        .await
+                        .map_err(refused)?;
+                }
+            }
+            Ok(())
         })
     }
 
@@ -354,6 +366,17 @@ impl Admin for client::Admin {
             let of = of.into_iter().map(|(at, offset)| (topic_partition(at), offset)).collect();
             let found = self.list_timestamps(&of).await.map_err(refused)?;
             Ok(found.into_iter().map(|(at, timestamp)| (partition(at), timestamp)).collect())
+        })
+    }
+
+    fn only_markers(
+        &self,
+        unread: BTreeMap<Partition, Range<i64>>,
+    ) -> Asked<'_, BTreeSet<Partition>> {
+        Box::pin(async move {
+            let unread = unread.into_iter().map(|(at, range)| (topic_partition(at), range));
+            let found = client::Admin::only_markers(self, unread.collect()).await;
+            Ok(found.into_iter().map(partition).collect())
         })
     }
 

@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -355,6 +356,10 @@ impl Admin for Model {
             let all = of.into_iter().filter_map(|it| written(&it).map(|at| (it.0, at)));
             Ok(all.collect())
         })
+    }
+
+    fn only_markers(&self, _: BTreeMap<Partition, Range<i64>>) -> Asked<'_, BTreeSet<Partition>> {
+        Box::pin(async { Ok(BTreeSet::new()) })
     }
 
     fn reset_group_offsets(&self, reset: GroupReset) -> Asked<'_, ResetDone> {

@@ -9,7 +9,7 @@ use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 
-/// What is finalized, unless something else is named.
+/// The feature that `--level` refers to by default.
 const METADATA_VERSION: &str = "klamm.metadata.version";
 
 /// Show finalized and supported feature levels.
@@ -33,9 +33,9 @@ pub(super) struct FinalizeArgs {
     /// Target level [default: the highest that all brokers support]
     #[arg(long)]
     level: Option<i16>,
-    /// Feature name
-    #[arg(long, value_name = "NAME", default_value = METADATA_VERSION)]
-    feature: String,
+    /// Feature name [default: all features, or klamm.metadata.version with --level]
+    #[arg(long, value_name = "NAME")]
+    feature: Option<String>,
     /// Lower the level if no metadata would be lost
     #[arg(long, requires = "level")]
     downgrade: bool,
@@ -102,26 +102,41 @@ pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
 }
 
 pub(super) fn finalize(args: &FinalizeArgs) -> Result<(), Failure> {
-    let feature = args.feature.as_str();
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let facts = facts(&admin, feature).await?;
-        let level = args.level.or_else(|| facts.newest_of_all()).ok_or_else(|| {
-            Failure::new(format!("no level of {feature} is supported by all brokers"))
-                .hint("list the supported levels with `klamm cluster features`")
-        })?;
-        let change = match (args.downgrade, args.unsafe_downgrade) {
-            (true, _) => LevelChange::SafeDowngrade,
-            (_, true) => LevelChange::UnsafeDowngrade,
-            (false, false) => LevelChange::Upgrade,
-        };
-        admin.update_feature(feature, level, change, args.dry_run).await?;
-        let from = facts.finalized;
-        output::line(match (args.dry_run, from == level) {
-            (_, true) => format!("{feature} is already finalized at level {level}"),
-            (true, false) => format!("{feature} would go from level {from} to {level}"),
-            (false, false) => format!("{feature} went from level {from} to {level}"),
-        })
+        finalize_feature(&admin, args.feature.as_deref().unwrap_or(METADATA_VERSION), args).await?;
+        if args.feature.is_none() && args.level.is_none() {
+            for (name, facts) in admin.features().await? {
+                if name != METADATA_VERSION && facts.newest_of_all() > Some(facts.finalized) {
+                    finalize_feature(&admin, &name, args).await?;
+                }
+            }
+        }
+        Ok(())
+    })
+}
+
+async fn finalize_feature(
+    admin: &Admin,
+    feature: &str,
+    args: &FinalizeArgs,
+) -> Result<(), Failure> {
+    let facts = facts(admin, feature).await?;
+    let level = args.level.or_else(|| facts.newest_of_all()).ok_or_else(|| {
+        Failure::new(format!("no level of {feature} is supported by all brokers"))
+            .hint("list the supported levels with `klamm cluster features`")
+    })?;
+    let change = match (args.downgrade, args.unsafe_downgrade) {
+        (true, _) => LevelChange::SafeDowngrade,
+        (_, true) => LevelChange::UnsafeDowngrade,
+        (false, false) => LevelChange::Upgrade,
+    };
+    admin.update_feature(feature, level, change, args.dry_run).await?;
+    let from = facts.finalized;
+    output::line(match (args.dry_run, from == level) {
+        (_, true) => format!("{feature} is already finalized at level {level}"),
+        (true, false) => format!("{feature} would go from level {from} to {level}"),
+        (false, false) => format!("{feature} went from level {from} to {level}"),
     })
 }
 

@@ -74,9 +74,15 @@ pub(crate) async fn lag_of(admin: &Admin, group: &str) -> Result<Vec<LagRow>, Fa
     let committed = admin.fetch_offsets(group).await?;
     let of: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
     let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
+    let unread = committed
+        .iter()
+        .filter_map(|(at, from)| Some((at.clone(), from.offset..ends.get(at)?.offset)));
+    let only_markers = admin.only_markers(unread.collect()).await;
     let row = |(partition, committed): (TopicPartition, client::admin::Committed)| {
         let end = ends.get(&partition).map(|found| found.offset);
-        LagRow::new(partition, committed.offset, end)
+        let is_caught_up = only_markers.contains(&partition);
+        let row = LagRow::new(partition, committed.offset, end);
+        if is_caught_up { LagRow { lag: 0, ..row } } else { row }
     };
     Ok(committed.into_iter().map(row).collect())
 }

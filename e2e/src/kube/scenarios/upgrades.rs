@@ -114,7 +114,9 @@ fn brokers(stage: &mut Stage<'_>) -> Result<()> {
     let levels = |stage: &Stage<'_>| klamm_inside(stage, &["cluster", "features", "-o", "json"]);
     let finalized = |said: &str| -> Result<Vec<Value>> {
         let all: Value = serde_json::from_str(said).with_context(|| said.to_owned())?;
-        Ok(all.as_array().into_iter().flatten().map(|it| it["finalized"].clone()).collect())
+        // A feature that only the newer build knows is listed at level 0.
+        let levels = all.as_array().into_iter().flatten().map(|it| it["finalized"].clone());
+        Ok(levels.filter(|level| *level != 0).collect())
     };
     let before = finalized(&levels(stage)?)?;
     let ([_, forth, back, end], person) = (page()?, Person::new(stage)?);

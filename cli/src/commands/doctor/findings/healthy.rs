@@ -59,6 +59,7 @@ fn group() -> GroupFacts {
         committed: 998,
         moved: Some(10),
         behind_ms: Some(2_000),
+        has_only_markers: false,
     };
     let member = |first: i32| MemberFacts {
         client_id: "shop".to_owned(),

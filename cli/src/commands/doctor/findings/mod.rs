@@ -8,6 +8,7 @@
 //! | `quorum.rs` | who decides, and can one of them be missed? |
 //! | `disks.rs` | is there room, and for how long? |
 //! | `groups.rs` | do readers get on? |
+//! | `transactions.rs` | does a transaction block `read_committed` consumers? |
 //! | `retention.rs` | is anything deleted before it is read? |
 //! | `declared.rs` | what do resources say of themselves? |
 //! | `bucket.rs` | does the bucket answer? |
@@ -44,6 +45,7 @@ mod racks;
 mod replicas;
 mod retention;
 mod security;
+mod transactions;
 mod versions;
 
 /// How soon somebody should do something.
@@ -107,6 +109,7 @@ pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
         quorum::find,
         disks::find,
         retention::find,
+        transactions::find,
         groups::find,
         bucket::find,
         replicas::find,

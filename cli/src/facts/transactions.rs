@@ -1,0 +1,84 @@
+//! Finds the transactions that hold back partitions, and the groups that have only markers left to read.
+
+use std::collections::BTreeSet;
+
+use client::admin::OffsetAt;
+use client::admin::transactions::STATE_TOPIC;
+use client::{Admin, Error, Isolation, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::Facts;
+
+/// How many partitions are examined, starting with those that are held back the furthest.
+const PARTITIONS_MAX: usize = 200;
+
+/// The oldest open transaction of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct TransactionFacts {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) producer_id: i64,
+    pub(crate) first_offset: i64,
+    /// `None` if the transaction is hanging: no coordinator will end it.
+    pub(crate) transactional_id: Option<String>,
+    pub(crate) started_ms: Option<i64>,
+}
+
+/// Fills [`Facts::transactions`].
+pub(super) async fn add_open(admin: &Admin, facts: &mut Facts) {
+    match find_open(admin, facts).await {
+        Ok(open) => facts.transactions = open,
+        Err(error) => facts.lack("open transactions", &error),
+    }
+}
+
+async fn find_open(admin: &Admin, facts: &Facts) -> Result<Vec<TransactionFacts>, Error> {
+    let available = facts.partitions().filter(|(_, _, it)| it.end.is_some_and(|end| end > 0));
+    let available: BTreeSet<_> =
+        available.map(|(topic, index, _)| TopicPartition::new(topic, index)).collect();
+    let stable = admin.list_offsets(OffsetAt::Latest, &available, Isolation::Committed).await?;
+    let held_back: BTreeSet<_> = stable
+        .into_iter()
+        .filter_map(|(at, stable)| {
+            let records = facts.partition(&at.topic, at.partition)?.end? - stable.offset;
+            (records > 0).then_some((records, at))
+        })
+        .collect();
+    let mut found = Vec::new();
+    for (_, partition) in held_back.into_iter().rev().take(PARTITIONS_MAX) {
+        let Some(open) = admin.open_transactions(&partition).await?.into_iter().next() else {
+            continue;
+        };
+        let owner = admin.owner_of(&open).await?;
+        // It may have ended while the coordinators were asked.
+        if admin.open_transactions(&partition).await?.contains(&open) {
+            found.push(TransactionFacts {
+                topic: partition.topic,
+                partition: partition.partition,
+                producer_id: open.producer_id,
+                first_offset: open.first_offset,
+                started_ms: owner.as_ref().and_then(|it| it.started_ms),
+                transactional_id: owner.map(|it| it.listing.id),
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// Marks the committed offsets that only transaction markers follow.
+pub(super) async fn add_markers(admin: &Admin, facts: &mut Facts) {
+    if !facts.topics.contains_key(STATE_TOPIC) {
+        return;
+    }
+    for group in facts.groups.values_mut() {
+        let unread = group.offsets.iter().filter_map(|it| {
+            let end = facts.topics.get(&it.topic)?.partitions.get(&it.partition)?.end?;
+            Some((TopicPartition::new(&it.topic, it.partition), it.committed..end))
+        });
+        let found = admin.only_markers(unread.collect()).await;
+        for it in &mut group.offsets {
+            it.has_only_markers = found.contains(&TopicPartition::new(&it.topic, it.partition));
+        }
+    }
+}

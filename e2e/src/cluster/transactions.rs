@@ -1,0 +1,30 @@
+//! Leaves a transaction open, for tests of tools and alerts.
+
+use anyhow::Result;
+use client::{ClusterOptions, TopicPartition, TransactionOptions, TransactionalProducer};
+use wire::record::NewRecord;
+use world::World;
+use world::real::RealOptions;
+
+use super::Cluster;
+
+impl Cluster {
+    /// Writes a ten-minute-old record to partition 0 without ending the transaction. Returns its offset.
+    ///
+    /// # Errors
+    /// If the brokers reject it.
+    pub fn open_transaction(&self, id: &str, topic: &str) -> Result<i64> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        tokio::task::LocalSet::new().block_on(&runtime, async {
+            let bootstrap = vec![self.address(1).to_string()];
+            let world = World::real(RealOptions::default());
+            let record = NewRecord::new("key", "value", world.clock.wall_ms() - 600_000);
+            let cluster =
+                client::Cluster::new(world, ClusterOptions { bootstrap, ..Default::default() });
+            let options =
+                TransactionOptions { id: id.to_owned(), timeout_ms: 900_000, is_v2: true };
+            let mut producer = TransactionalProducer::init(cluster, options).await?;
+            Ok(producer.send(&TopicPartition::new(topic, 0), &[record]).await?)
+        })
+    }
+}
