@@ -8,6 +8,7 @@
 //! | `Property: no_acked_loss` | this must fail, and nothing else counts |
 //! | `Brokers: 3` | with so many brokers in the storm; else with one |
 //! | `Bucket: true` | only in the seeds in which old segments go to a bucket: the others cannot notice |
+//! | `Transactions: true` | with the transaction workload |
 //! | `Tests: engine` | the property is a test of this package: the storm would need too much luck |
 //!
 //! It is caught if the property fails within so many seeds, on all of which the tree without it passes.
@@ -55,7 +56,7 @@ struct Mutant {
 /// What must notice a mutant.
 enum Judge {
     /// The storm, with so many brokers; in all seeds, or in those with a bucket.
-    Storm { brokers: usize, needs_bucket: bool },
+    Storm { brokers: usize, needs_bucket: bool, transactions: bool },
     /// A test of a package.
     Tests { package: String },
 }
@@ -75,15 +76,22 @@ struct Caught {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum By {
-    Storm { brokers: usize, seed: u64 },
-    Tests { package: String },
+    Storm {
+        brokers: usize,
+        seed: u64,
+        #[serde(default)]
+        transactions: bool,
+    },
+    Tests {
+        package: String,
+    },
 }
 
 /// What the tree without a mutant has to pass.
 #[derive(Default)]
 struct Needed {
-    /// How many seeds, by the number of brokers.
-    seeds: BTreeMap<usize, u64>,
+    /// How many seeds, by the number of brokers and whether the workload has transactions.
+    seeds: BTreeMap<(usize, bool), u64>,
     /// Tests, by package.
     tests: BTreeSet<(String, String)>,
 }
@@ -167,6 +175,7 @@ impl Mutant {
             (None, brokers) => Judge::Storm {
                 brokers: brokers.map_or(Ok(1), |n| n.parse())?,
                 needs_bucket: said.get("Bucket").map_or(Ok(false), |it| it.parse())?,
+                transactions: said.get("Transactions").map_or(Ok(false), |it| it.parse())?,
             },
             (Some(_), Some(_)) => bail!("{name}: either tests or the storm must notice"),
         };
@@ -177,7 +186,9 @@ impl Mutant {
 impl std::fmt::Display for By {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Storm { brokers, seed } => write!(f, " in seed {seed} with {brokers} brokers"),
+            Self::Storm { brokers, seed, .. } => {
+                write!(f, " in seed {seed} with {brokers} brokers")
+            }
             Self::Tests { package } => write!(f, ", a test of {package}"),
         }
     }
@@ -186,8 +197,8 @@ impl std::fmt::Display for By {
 impl Needed {
     fn add(&mut self, caught: &Caught) {
         match &caught.by {
-            By::Storm { brokers, seed } => {
-                let seeds = self.seeds.entry(*brokers).or_default();
+            By::Storm { brokers, seed, transactions } => {
+                let seeds = self.seeds.entry((*brokers, *transactions)).or_default();
                 *seeds = (*seeds).max(seed + 1);
             }
             By::Tests { package } => {
@@ -246,9 +257,10 @@ impl Scratch {
         let patch = mutant.patch.to_str().context("the patch's path is not text")?;
         command(&self.tree, "git", &["apply", patch]).context("the patch no longer applies")?;
         match &mutant.judge {
-            Judge::Storm { brokers, needs_bucket } => {
-                let seed = self.first_broken(&mutant.property, *brokers, *needs_bucket, args)?;
-                Ok(By::Storm { brokers: *brokers, seed })
+            &Judge::Storm { brokers, needs_bucket, transactions } => {
+                let seed =
+                    self.first_broken(&mutant.property, brokers, needs_bucket, transactions, args)?;
+                Ok(By::Storm { brokers, seed, transactions })
             }
             Judge::Tests { package } => {
                 let verdict = self.test(package, &mutant.property)?;
@@ -266,6 +278,7 @@ impl Scratch {
         property: &str,
         brokers: usize,
         needs_bucket: bool,
+        transactions: bool,
         args: &Args,
     ) -> Result<u64> {
         self.build().context("the mutant does not compile")?;
@@ -274,6 +287,7 @@ impl Scratch {
             .args(["--seeds", &seeds, "--brokers", &brokers, "--jobs", &args.jobs.to_string()])
             .args(["--until", property])
             .args(needs_bucket.then_some("--bucket"))
+            .args(transactions.then_some("--transactions"))
             .current_dir(&self.tree)
             .output()?;
         let told = String::from_utf8_lossy(&output.stdout);
@@ -312,11 +326,12 @@ impl Scratch {
     /// The tree as it is passes all that the mutants needed to be caught.
     fn pass(&self, args: &Args, needed: &Needed) -> Result<()> {
         self.build()?;
-        for (brokers, seeds) in &needed.seeds {
+        for ((brokers, transactions), seeds) in &needed.seeds {
             let (seeds, brokers) = (format!("0..{seeds}"), brokers.to_string());
             let jobs = args.jobs.to_string();
-            let arguments =
-                ["--seeds", &seeds, "--brokers", &brokers, "--jobs", &jobs, "--fail-fast"];
+            let mut arguments =
+                vec!["--seeds", &seeds, "--brokers", &brokers, "--jobs", &jobs, "--fail-fast"];
+            arguments.extend(transactions.then_some("--transactions"));
             command(&self.tree, &self.storm(), &arguments)?;
         }
         for (package, name) in &needed.tests {
@@ -371,7 +386,7 @@ mod tests {
     #[test]
     fn the_lines_above_a_patch_say_what_must_notice_it() {
         let storm = |head| match read(head).map(|mutant| mutant.judge) {
-            Ok(Judge::Storm { brokers, needs_bucket }) => Some((brokers, needs_bucket)),
+            Ok(Judge::Storm { brokers, needs_bucket, .. }) => Some((brokers, needs_bucket)),
             _ => None,
         };
         assert_eq!(storm("What.\n\nProperty: a"), Some((1, false)));

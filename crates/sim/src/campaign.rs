@@ -78,11 +78,16 @@ pub struct Totals {
 impl Totals {
     /// Adds up trials with so many brokers.
     pub fn of(trials: &[Trial], brokers: usize) -> Self {
+        Self::with_checks(trials, brokers, &checks::ALL)
+    }
+
+    /// Adds up the trials of a workload that has these properties.
+    pub fn with_checks(trials: &[Trial], brokers: usize, checks: &[checks::Check]) -> Self {
         let mut totals = Self::default();
         for kind in FaultKind::of(brokers) {
             totals.faults.insert(kind.name().to_owned(), 0);
         }
-        for check in checks::ALL {
+        for check in checks {
             totals.evaluated.insert(check.name.to_owned(), 0);
         }
         for trial in trials {

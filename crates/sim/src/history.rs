@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::txn_history::TxnEvent;
+
 /// The most events of one history; a run that has more is too long to be read by anyone.
 const EVENTS_MAX: usize = 4_000_000;
 
@@ -41,6 +43,8 @@ pub struct CommitId(pub u64);
 /// One thing that a client did or saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
+    /// An event of the transaction workload.
+    Transaction(TxnEvent),
     /// Clients are going to write here, whether or not they are ever able to.
     Wanted {
         /// Where.
@@ -253,6 +257,9 @@ impl History {
 
     /// Whether something was acknowledged since `since` in every partition that clients want to write to.
     pub fn is_served_since(&self, since: Moment) -> bool {
+        if self.events.iter().any(|event| matches!(event, Event::Transaction(_))) {
+            return crate::txn_history::all_workers_commit(self.events[since.0..].iter());
+        }
         let mut wanted = self.events.iter().filter_map(|event| match event {
             Event::Wanted { partition } | Event::Sent { partition, .. } => Some(partition),
             _ => None,
@@ -267,7 +274,14 @@ impl History {
 
     /// How many records were acknowledged.
     pub fn acked(&self) -> u64 {
-        self.events.iter().filter(|event| matches!(event, Event::Acked { .. })).count() as u64
+        let records = self.events.iter().map(|event| match event {
+            Event::Acked { .. } => 1,
+            Event::Transaction(TxnEvent::Committed(_)) => {
+                crate::txn_history::RECORDS_PER_TRANSACTION
+            }
+            _ => 0,
+        });
+        records.sum()
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `storm` | the course of one run |
 //! | `faults` | which bad luck strikes when |
 //! | `history` | what clients did and saw |
+//! | `txn_history` | the same for the transaction workload |
 //! | `oracle` | what they were promised |
 //! | `checks/` | one property per file |
 //! | `panics` | tasks that ended in silence |
@@ -23,3 +24,4 @@ pub mod oracle;
 pub mod panics;
 pub mod results;
 pub mod storm;
+pub mod txn_history;

@@ -54,6 +54,7 @@ impl<'a> Positions<'a> {
                 | Event::Lossy { .. }
                 | Event::Stored { .. }
                 | Event::PowerLost { .. }
+                | Event::Transaction(_)
                 | Event::Healed
                 | Event::Placed { .. }
                 | Event::LeftBehind { .. }

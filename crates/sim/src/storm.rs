@@ -34,6 +34,16 @@ pub type SharedHistory = Rc<RefCell<History>>;
 
 /// What is put into the storm.
 pub trait System {
+    /// The properties that its workload is judged by.
+    fn checks(&self) -> &'static [checks::Check] {
+        &checks::ALL
+    }
+
+    /// Whether the run continues for minutes after the clients, to test the bucket's garbage collection.
+    fn tests_collection(&self) -> bool {
+        true
+    }
+
     /// Adds the hosts of the system itself, which faults strike. Nothing runs yet.
     fn build(&self, simulation: &Simulation) -> Vec<HostId>;
 
@@ -125,7 +135,7 @@ pub fn run(system: &impl System, seed: u64, trace_lines_max: usize, panics: &Pan
         evaluated: BTreeMap::new(),
         broken: Vec::new(),
     };
-    for check in checks::ALL {
+    for check in system.checks() {
         let verdict = (check.judge)(&history.borrow());
         outcome.evaluated.insert(check.name, verdict.evaluated);
         outcome.broken.extend(verdict.broken.into_iter().map(|why| (check.name, why)));
@@ -165,7 +175,9 @@ async fn weather(
     settle(simulation, history).await;
     upkeep.end(simulation, &mut struck).await;
     if system.has_bucket(simulation) {
-        tiers::harm_collection(simulation, system, &hosts, &mut struck).await;
+        if system.tests_collection() {
+            tiers::harm_collection(simulation, system, &hosts, &mut struck).await;
+        }
         struck.extend(simulation.bucket_mishaps());
     }
     let collected = simulation.within(COLLECT, system.collect(simulation, history)).await;

@@ -23,6 +23,7 @@ use sim::klamm::{Klamm, has_bucket};
 use sim::panics::Panics;
 use sim::results;
 use sim::storm;
+use sim::storm::System;
 
 /// As the brokers have it: two storms at a time would wait for each other's locks.
 #[global_allocator]
@@ -40,6 +41,9 @@ struct Args {
     /// Only those of them in which old segments go to a bucket: every fourth.
     #[arg(long)]
     bucket: bool,
+    /// Run the transaction workload instead of plain producers and groups.
+    #[arg(long)]
+    transactions: bool,
     /// One seed only, told in full.
     #[arg(long)]
     seed: Option<u64>,
@@ -67,6 +71,10 @@ struct Args {
 }
 
 impl Args {
+    fn system(&self) -> Klamm {
+        Klamm::new(self.brokers).with_transactions(self.transactions)
+    }
+
     fn wants(&self, seed: u64) -> bool {
         self.seeds.contains(&seed) && (!self.bucket || has_bucket(seed))
     }
@@ -84,7 +92,7 @@ fn main() -> ExitCode {
         tracing_subscriber::fmt().with_env_filter(levels).without_time().init();
     }
     let outcome = match args.seed {
-        Some(seed) => one(seed, args.brokers, args.trace),
+        Some(seed) => one(seed, &args),
         None => many(&args),
     };
     match outcome {
@@ -97,11 +105,11 @@ fn main() -> ExitCode {
 }
 
 /// Runs one seed twice: it must tell the same story.
-fn one(seed: u64, brokers: usize, trace: bool) -> Result<()> {
+fn one(seed: u64, args: &Args) -> Result<()> {
     let panics = Panics::listen();
-    let run = || storm::run(&Klamm::new(brokers), seed, TRACE_LINES_MAX, &panics);
+    let run = || storm::run(&args.system(), seed, TRACE_LINES_MAX, &panics);
     let outcome = run();
-    if trace {
+    if args.trace {
         for line in outcome.trace.lines() {
             println!("{line}");
         }
@@ -131,6 +139,8 @@ fn many(args: &Args) -> Result<()> {
     let commit = results::commit()?;
     let mut trials: Vec<Trial> = results::read(args.resume.as_deref())?;
     trials.retain(|trial| args.wants(trial.seed) && trial.brokers == args.brokers);
+    let property = args.system().checks()[0].name;
+    trials.retain(|trial| trial.evaluated.contains_key(property));
     // A seed that failed runs again: it may have been fixed.
     trials.retain(|trial| trial.broken.is_empty());
     let done: BTreeSet<u64> = trials.iter().map(|trial| trial.seed).collect();
@@ -161,7 +171,7 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
                     if done.contains(&seed) || !args.wants(seed) {
                         continue;
                     }
-                    let outcome = storm::run(&Klamm::new(args.brokers), seed, 0, panics);
+                    let outcome = storm::run(&args.system(), seed, 0, panics);
                     if tell.send(Trial::new(commit, args.brokers, seed, &outcome)).is_err() {
                         return;
                     }
@@ -189,8 +199,8 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
 }
 
 fn report(trials: &[Trial], args: &Args) -> Result<()> {
-    let mut totals = Totals::of(trials, args.brokers);
-    if args.bucket {
+    let mut totals = Totals::with_checks(trials, args.brokers, args.system().checks());
+    if args.bucket && !args.transactions {
         totals.expect_mishaps();
     }
     let (counted, uncounted) = totals.trials;
@@ -201,10 +211,9 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
         }
     }
     for seed in &totals.broken {
-        let brokers = args.brokers;
-        println!(
-            "see it again: cargo run -p sim --bin storm -- --brokers {brokers} --seed {seed} --trace"
-        );
+        let workload = if args.transactions { " --transactions" } else { "" };
+        let options = format!("--brokers {}{workload} --seed {seed}", args.brokers);
+        println!("see it again: cargo run -p sim --bin storm -- {options} --trace");
     }
     if let Some(property) = &args.until {
         let caught = trials.iter().filter(|trial| trial.breaks(property)).map(|trial| trial.seed);

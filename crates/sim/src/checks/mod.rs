@@ -19,6 +19,7 @@ mod reads_agree;
 mod reads_intact;
 mod recovers;
 mod replicas_agree;
+pub mod transactions;
 mod watermark_monotonic;
 
 /// What a check found.

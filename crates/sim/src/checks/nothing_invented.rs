@@ -39,6 +39,7 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::Stored { .. }
             | Event::PowerLost { .. }
             | Event::Wanted { .. }
+            | Event::Transaction(_)
             | Event::Healed
             | Event::Placed { .. }
             | Event::LeftBehind { .. }

@@ -43,6 +43,7 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::Lossy { .. }
             | Event::Stored { .. }
             | Event::PowerLost { .. }
+            | Event::Transaction(_)
             | Event::Healed
             | Event::Placed { .. }
             | Event::LeftBehind { .. }

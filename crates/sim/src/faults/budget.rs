@@ -6,6 +6,13 @@ use world::simulated::Random;
 use super::{FaultKind, Schedule};
 
 impl Schedule {
+    /// Whether several machines may lose unflushed writes, so that only `fsync` topics are safe.
+    pub fn may_lose_unflushed(&self) -> bool {
+        let kinds = || self.faults.iter().map(|fault| fault.kind);
+        kinds().any(|kind| kind == FaultKind::PowerLossAll)
+            || kinds().filter(|kind| kind.unproves() || *kind == FaultKind::DiskLost).count() > 1
+    }
+
     /// Only one machine's disk rots, and while it may, no other machine loses its power or its disk. Half of the
     /// clusters lose the power or the writes of one machine at most: then no topic may lose anything.
     pub(super) fn keep_to_budget(&mut self, random: &mut Random, brokers: usize) {

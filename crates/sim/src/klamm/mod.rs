@@ -5,6 +5,7 @@
 //! | `produce` | writes, idempotent or not, each record once in the run |
 //! | `read` | reads each topic from its beginning; reads all at the end |
 //! | `group` | joins, reads, commits, leaves or dies; asks for positions |
+//! | `transactions` | replaces these three in a run with transactions |
 //! | `moves` | moves replicas and leaders about, where there are several brokers |
 //! | `upkeep` | takes votes, drains, leases, asks for equal shares, lets a broker come and go: what people do |
 //! | `bucket` | at the end, looks for what is in the bucket and should not be, and for what is not and should |
@@ -28,6 +29,7 @@ use world::World;
 use world::clock::LocalFuture;
 use world::simulated::{HostId, Random, Simulation};
 
+use crate::checks::{self, Check};
 use crate::faults::Fault;
 use crate::history::{CommitId, Event, Partition, RecordId};
 use crate::storm::{SharedHistory, System};
@@ -38,6 +40,7 @@ mod moves;
 mod produce;
 mod read;
 mod replicas;
+mod transactions;
 mod upkeep;
 
 pub use bucket::is_used as has_bucket;
@@ -71,6 +74,7 @@ pub struct Klamm {
     rotten: Rc<RefCell<BTreeSet<HostId>>>,
     /// Whether the one that comes and goes is there, or on its way.
     joins: Rc<Cell<bool>>,
+    has_transactions: bool,
 }
 
 impl Klamm {
@@ -83,7 +87,14 @@ impl Klamm {
             failing: Rc::default(),
             rotten: Rc::default(),
             joins: Rc::default(),
+            has_transactions: false,
         }
+    }
+
+    /// Selects the transaction workload.
+    #[must_use]
+    pub fn with_transactions(self, has_transactions: bool) -> Self {
+        Self { has_transactions, ..self }
     }
 
     /// The id of the broker of a host.
@@ -95,6 +106,14 @@ impl Klamm {
 }
 
 impl System for Klamm {
+    fn checks(&self) -> &'static [Check] {
+        if self.has_transactions { &checks::transactions::ALL } else { &checks::ALL }
+    }
+
+    fn tests_collection(&self) -> bool {
+        !self.has_transactions
+    }
+
     fn build(&self, simulation: &Simulation) -> Vec<HostId> {
         let add = |number| simulation.add_host(&format!("{BROKER}{number}"));
         let spare = usize::from(self.brokers > 1);
@@ -117,7 +136,8 @@ impl System for Klamm {
         let stop = Rc::new(Notify::new());
         self.stops.borrow_mut().insert(host, Rc::clone(&stop));
         let voters = &self.hosts.borrow()[..self.brokers];
-        let settings = settings(simulation.seed(), voters, (self.id(host), host));
+        let more = if self.has_transactions { transactions::SETTINGS } else { &[] };
+        let settings = settings(simulation.seed(), voters, (self.id(host), host), more);
         let (storm, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
             Box::pin(async move {
@@ -177,6 +197,8 @@ impl System for Klamm {
         let disk = simulation.disk(host);
         let mut files = disk.files();
         files.retain(|(path, len)| is_repaired(path) && *len > 0);
+        // Kafka's format of the transaction index has no checksum.
+        files.retain(|(path, _)| path.extension().is_none_or(|kind| kind != "txnindex"));
         let mut random = Random::new(draw, &["rot"]);
         // Records get half of the faults, and all later ones on a host: a file and its copy do not both rot.
         if random.chance(1, 2) || self.rotten.borrow().contains(&host) {
@@ -213,6 +235,9 @@ impl System for Klamm {
 
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory) {
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
+        if self.has_transactions {
+            return transactions::start(simulation, &stage);
+        }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
             stage.record(Event::Wanted { partition });
         }
@@ -247,6 +272,9 @@ impl System for Klamm {
         let auditor = simulation.add_host("auditor");
         let world = simulation.world(auditor);
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
+        if self.has_transactions {
+            return Box::pin(transactions::audit(world, stage));
+        }
         let (hosts, storm) = (self.hosts.borrow().clone(), simulation.clone());
         let rotten = (0..).zip(&hosts).filter(|(_, host)| self.rotten.borrow().contains(host));
         let rotten: Vec<i32> = rotten.map(|(id, _)| id).collect();
@@ -272,7 +300,12 @@ fn reads_disk(seed: u64) -> bool {
     seed.is_multiple_of(3)
 }
 
-fn settings(seed: u64, initial: &[HostId], (id, host): (i32, HostId)) -> config::Settings {
+fn settings(
+    seed: u64,
+    initial: &[HostId],
+    (id, host): (i32, HostId),
+    more: &[(&str, &str)],
+) -> config::Settings {
     let shards = (1 + seed % 2).to_string();
     let cached = if reads_disk(seed) { "0" } else { "67108864" };
     let listener = format!("PLAINTEXT://{}:{PORT}", host.address());
@@ -313,6 +346,7 @@ fn settings(seed: u64, initial: &[HostId], (id, host): (i32, HostId)) -> config:
         ];
         settings.extend(of_bucket.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
+    settings.extend(more.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
     config::Settings::resolve(settings).expect("these settings are right")
 }
 

@@ -21,7 +21,11 @@ const PARTITIONS_MAX: u64 = 6;
 
 /// Changes something now and then. What is refused is refused.
 pub(super) async fn shuffle(world: World, stage: Rc<Stage>) {
-    let all = [partitions(ORDERS), partitions(VIEWS)].concat();
+    shuffle_among(world, stage, [partitions(ORDERS), partitions(VIEWS)].concat()).await;
+}
+
+/// As [`shuffle`], for the given partitions.
+pub(super) async fn shuffle_among(world: World, stage: Rc<Stage>, all: Vec<Partition>) {
     let mut count = 1;
     loop {
         world.clock.sleep(draw_millis(&world, "move-pace", PACE_MS)).await;

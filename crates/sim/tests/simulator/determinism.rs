@@ -20,3 +20,15 @@ fn a_seed_is_one_story_of_a_whole_broker() {
     let (one, other) = (run(5), run(6));
     assert!(one.trace.first_difference(&other.trace).is_some(), "two seeds, two stories");
 }
+
+#[test]
+fn the_transaction_workload_is_deterministic_and_keeps_its_properties() {
+    let panics = Panics::listen();
+    let run =
+        |seed, lines| storm::run(&Klamm::new(3).with_transactions(true), seed, lines, &panics);
+    for seed in 0..12 {
+        assert_eq!(run(seed, 0).broken, [], "seed {seed}");
+    }
+    let (first, second) = (run(1, TRACE_LINES_MAX), run(1, TRACE_LINES_MAX));
+    assert_eq!(first.trace.first_difference(&second.trace), None);
+}
