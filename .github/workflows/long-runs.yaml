@@ -13,6 +13,9 @@ jobs:
         include:
           - name: simulate
             arguments: --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - name: simulate
+            arguments: --transactions --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - { name: exactly-once, arguments: "" }
           - name: nemesis
             arguments: --runs 5 --seed ${{ github.run_number }}0
           - { name: mutants, arguments: "" }
@@ -24,6 +27,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
         with: { cache: long-runs }
+      - if: matrix.name == 'exactly-once'
+        run: sudo apt-get update && sudo apt-get install --yes postgresql
       - if: matrix.name == 'seaweedfs'
         run: |
           "$CONDA/bin/conda" create --yes --override-channels --channel conda-forge --prefix "$RUNNER_TEMP/weed" seaweedfs=4.18

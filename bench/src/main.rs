@@ -23,6 +23,7 @@ mod payload;
 mod security;
 mod server;
 mod tiers;
+mod transactions;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -56,6 +57,8 @@ enum Command {
     Metrics(metrics::Args),
     /// Measure TLS against Apache Kafka, ACLs, quotas and unauthenticated connections.
     Security(security::Args),
+    /// Compare transaction commits with Apache Kafka, and measure the memory of transactional ids.
+    Transactions(transactions::Args),
 }
 
 fn main() -> Result<()> {
@@ -69,6 +72,7 @@ fn main() -> Result<()> {
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
         Command::Security(args) => security::run(&args),
+        Command::Transactions(args) => transactions::run(&args),
         Command::Metrics(args) => metrics::run(&args),
     }
 }

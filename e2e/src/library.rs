@@ -23,7 +23,9 @@ const JOIN_GROUP_BACKOFF: Duration = Duration::from_secs(5);
 /// kafkajs's own, by default: 5 retries, after 300 ms, 600 ms, and so on.
 const KAFKAJS_RETRIES: Duration = Duration::from_millis(300 * 31);
 /// As `pom.xml` says what is needed, this copies it.
-const COPY_JARS: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+/// The Maven goal that downloads the dependencies of a project.
+pub const COPY_JARS: &str =
+    "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
 /// A client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,7 +208,11 @@ fn java(source: &Path) -> Result<Vec<String>> {
     Ok(quick.into_iter().chain(rest).map(str::to_owned).collect())
 }
 
-fn python(source: &Path, script: &str) -> Result<Vec<String>> {
+/// The command that runs a script of `source` in its virtual environment.
+///
+/// # Errors
+/// If the environment cannot be built.
+pub fn python(source: &Path, script: &str) -> Result<Vec<String>> {
     let folder = cache::built("python", source, |folder| {
         cache::run(Command::new("python3").args(["-m", "venv", "venv"]).current_dir(folder))?;
         let pip = ["install", "-q", "--no-deps", "-r", "requirements.txt"];

@@ -58,6 +58,8 @@ enum Command {
     /// Run the end-to-end tests on Kubernetes: the `e2e/kube` testbed or the current kubectl
     /// context.
     E2e(Passed),
+    /// Kill brokers and workers under transactional clients and the examples, and check their output.
+    ExactlyOnce(Passed),
     /// Fail one of three brokers under load and measure the pause in acknowledgements. Compares
     /// with Apache Kafka.
     Failover(Passed),
@@ -90,6 +92,8 @@ enum Command {
     Tiers(Passed),
     /// Check the time limits that the test suite leaves out. Requires an idle machine.
     Timings,
+    /// Compare transaction commits with Apache Kafka. Requires an idle machine.
+    Transactions(Passed),
 }
 
 fn main() -> std::process::ExitCode {
@@ -114,6 +118,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Compaction(passed) => programs::measure(root, "compaction", &passed),
         Command::Dashboards(passed) => programs::harm(root, "dashboards", &passed),
         Command::E2e(passed) => e2e::run(root, passed),
+        Command::ExactlyOnce(passed) => programs::harm(root, "exactly-once", &passed),
         Command::Failover(passed) => programs::harm(root, "failover", &passed),
         Command::Frames(args) => frames::run(root, &args),
         Command::Image(args) => image::run(root, &args),
@@ -134,5 +139,6 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Security(passed) => programs::measure(root, "security", &passed),
         Command::Simulate(passed) => storm::run(root, &passed),
         Command::Tiers(passed) => programs::measure(root, "tiers", &passed),
+        Command::Transactions(passed) => programs::measure(root, "transactions", &passed),
     }
 }

@@ -138,6 +138,11 @@ impl S3Server {
         write_accounts(&self.folder.path().join("users"), "another one")
     }
 
+    /// The directory in which each object of a bucket is a file.
+    pub fn directory(&self, bucket: &str) -> PathBuf {
+        self.folder.path().join("data").join(bucket)
+    }
+
     /// How many objects a bucket has.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use e2e::cluster::{Cluster, Product, Spec};
 use e2e::kafka::Kafka;
 use e2e::process::{Process, until};
 use e2e::room::{self, Room};
@@ -27,6 +28,8 @@ use e2e::{ask, cache, server};
 use self::suites::{Outcome, Suite};
 
 const EXPECTED: &str = include_str!("expected.txt");
+/// Tests of librdkafka that create topics with three replicas, and get their own cluster.
+const NEED_THREE_BROKERS: &[&str] = &["0103"];
 const TOOLS: &[&str] = &["cargo", "bash", "make", "cc", "c++", "python3", "go", "timeout"];
 const SETTINGS: &str = "process.roles=broker,controller
 node.id=1
@@ -90,7 +93,17 @@ fn main() -> Result<ExitCode> {
         let dir = tempfile::Builder::new().prefix("klamm-conformance-").tempdir()?;
         suite.prepare(&kafka, dir.path())?;
         let mut broker = start_broker(&suite, args.kafka.then_some(&kafka), &klamm, dir.path())?;
-        let outcomes = run_all(&suite, tests, suite.jobs(args.jobs), dir.path(), &logs)?;
+        let (replicated, tests): (Vec<_>, _) =
+            tests.into_iter().partition(|test| NEED_THREE_BROKERS.contains(&test.as_str()));
+        let mut outcomes = run_all(&suite, tests, suite.jobs(args.jobs), dir.path(), &logs)?;
+        if !replicated.is_empty() {
+            let cluster = start_cluster(&suite, args.kafka)?;
+            fs::write(
+                dir.path().join("test.conf"),
+                format!("bootstrap.servers={}\n", cluster.bootstrap()),
+            )?;
+            outcomes.extend(run_all(&suite, replicated, 1, dir.path(), &logs)?);
+        }
         ensure!(broker.is_running()?, "the broker exited\n{}", broker.notes());
         ran += outcomes.len();
         unexpected += report(suite.name(), &outcomes);
@@ -102,6 +115,22 @@ fn main() -> Result<ExitCode> {
         logs.display()
     );
     Ok(ExitCode::SUCCESS)
+}
+
+fn start_cluster(suite: &Suite, is_kafka: bool) -> Result<Cluster> {
+    let product = if is_kafka { Product::kafka()? } else { Product::klamm()? };
+    let settings = suite.settings().lines().chain(["auto.create.topics.enable=true"]);
+    let settings = settings.map(str::to_owned).collect();
+    let cluster = Cluster::launch(Spec {
+        count: 3,
+        product,
+        network: None,
+        settings,
+        prefix: Vec::new(),
+        machines: None,
+    })?;
+    cluster.create_topic("ready", 1)?;
+    Ok(cluster)
 }
 
 fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) -> Result<Process> {

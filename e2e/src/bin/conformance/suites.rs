@@ -109,6 +109,8 @@ impl Suite {
     }
 
     pub(crate) fn command(&self, test: &str, dir: &Path) -> Command {
+        // kafka-go skips its transaction tests from Kafka 3.0 on.
+        let is_transactional = test.contains("Txn") || test == "TestClientInitProducerId";
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", "1500"]);
         match self {
@@ -122,7 +124,7 @@ impl Suite {
                     &format!("^{test}$"),
                 ])
                 .current_dir(built.join("source"))
-                .env("KAFKA_VERSION", KAFKA_VERSION)
+                .env("KAFKA_VERSION", if is_transactional { "2.8.0" } else { KAFKA_VERSION })
                 .env("KAFKA_SKIP_NETTEST", "1"),
             // -L skips the tests that use no broker.
             Self::Librdkafka(built) => command

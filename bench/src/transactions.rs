@@ -1,0 +1,168 @@
+//! Commits per second and their latency on three brokers, and the memory that transactional ids take.
+//!
+//! Each producer runs transactions back to back with protocol version 2: ten records of 100 bytes to each of two
+//! partitions, then the commit. Latency covers the whole transaction. Both products keep their default durability.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use client::{ClusterOptions, TopicPartition, TransactionOptions, TransactionalProducer};
+use e2e::cluster::{Cluster, Product, Spec};
+use tokio::task::{JoinSet, LocalSet};
+use wire::record::NewRecord;
+use world::World;
+use world::real::RealOptions;
+
+const TOPIC: &str = "ledger";
+const PARTITIONS: i32 = 6;
+const PRODUCERS: [i32; 2] = [1, 32];
+const IDS: i32 = 100_000;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The klamm binary.
+    #[arg(long)]
+    klamm: PathBuf,
+    /// Seconds per measurement.
+    #[arg(long, default_value_t = 20)]
+    seconds: u64,
+    /// Seconds of load before the measurements, for Java's compiler.
+    #[arg(long, default_value_t = 90)]
+    warmup: u64,
+    /// Run only one part.
+    #[arg(long, value_parser = ["commits", "memory"])]
+    only: Option<String>,
+}
+
+struct Measured {
+    per_second: f64,
+    p99: Duration,
+}
+
+pub(crate) fn run(args: &Args) -> Result<()> {
+    let klamm = || args.klamm.canonicalize().map(Product::Klamm);
+    let mut is_met = true;
+    if args.only.as_deref() != Some("commits") {
+        let mib = memory_of_ids(klamm()?)? as f64 / f64::from(1 << 20);
+        println!("{IDS} transactional ids on one broker: {mib:.1} MiB more resident memory");
+        is_met &= mib <= 64.0;
+    }
+    if args.only.as_deref() != Some("memory") {
+        let (ours, theirs) = (commits(klamm()?, args)?, commits(Product::kafka()?, args)?);
+        println!(
+            "| Producers | Klamm commits/s | Kafka commits/s | Ratio | Klamm p99 | Kafka p99 |"
+        );
+        for ((count, ours), theirs) in PRODUCERS.iter().zip(ours).zip(theirs) {
+            let ratio = ours.per_second / theirs.per_second;
+            println!(
+                "| {count} | {:.0} | {:.0} | {ratio:.2} | {:.1?} | {:.1?} |",
+                ours.per_second, theirs.per_second, ours.p99, theirs.p99
+            );
+            is_met &= ratio >= 1.5 && ours.p99 <= theirs.p99;
+        }
+    }
+    ensure!(is_met, "missed a target: 64 MiB, or 1.5 times Kafka's commits at no worse p99");
+    Ok(())
+}
+
+fn launch(product: Product, count: i32) -> Result<Cluster> {
+    Cluster::launch(Spec {
+        count,
+        product,
+        network: None,
+        settings: Vec::new(),
+        prefix: Vec::new(),
+        machines: None,
+    })
+}
+
+fn commits(product: Product, args: &Args) -> Result<Vec<Measured>> {
+    let cluster = launch(product, 3)?;
+    cluster.create_topic(TOPIC, PARTITIONS)?;
+    cluster.settle(TOPIC)?;
+    let load = |count, seconds| {
+        with_clients(&cluster, count, |client, index| {
+            transact(client, index, Duration::from_secs(seconds))
+        })
+    };
+    load(32, args.warmup)?;
+    let measure = |count| {
+        let producers = load(count, args.seconds)?;
+        let rate =
+            |all: &Vec<Duration>| all.len() as f64 / all.iter().sum::<Duration>().as_secs_f64();
+        let mut latencies = producers.concat();
+        ensure!(!latencies.is_empty(), "no transaction was committed");
+        latencies.sort();
+        Ok(Measured {
+            per_second: producers.iter().map(rate).sum(),
+            p99: latencies[latencies.len() * 99 / 100],
+        })
+    };
+    PRODUCERS.into_iter().map(measure).collect()
+}
+
+/// Returns the latency of each transaction.
+async fn transact(
+    client: client::Cluster,
+    index: i32,
+    duration: Duration,
+) -> Result<Vec<Duration>> {
+    let records = vec![NewRecord::new("key", vec![7; 100], client.world().clock.wall_ms()); 10];
+    let partitions = [index, index + 1].map(|it| TopicPartition::new(TOPIC, it % PARTITIONS));
+    let mut producer = TransactionalProducer::init(client, options(index)).await?;
+    let (end, mut latencies) = (Instant::now() + duration, Vec::new());
+    while Instant::now() < end {
+        let start = Instant::now();
+        for partition in &partitions {
+            producer.send(partition, &records).await?;
+        }
+        producer.commit().await?;
+        latencies.push(start.elapsed());
+    }
+    Ok(latencies)
+}
+
+fn memory_of_ids(product: Product) -> Result<u64> {
+    const CLIENTS: i32 = 200;
+    let cluster = launch(product, 1)?;
+    let resident = || e2e::process::memory(cluster.processes()[0], "VmRSS");
+    let before = resident()?;
+    with_clients(&cluster, CLIENTS, |client, index| async move {
+        for round in 0..IDS / CLIENTS {
+            TransactionalProducer::init(client.clone(), options(round * CLIENTS + index)).await?;
+        }
+        Ok(())
+    })?;
+    Ok(resident()?.saturating_sub(before))
+}
+
+/// The id has 50 bytes, about as many as one of Kafka Streams.
+fn options(index: i32) -> TransactionOptions {
+    TransactionOptions { id: format!("benchmark-{index:040}"), timeout_ms: 60_000, is_v2: true }
+}
+
+/// Runs `work` concurrently for `count` clients, each with its own connections.
+fn with_clients<T: 'static, F>(
+    cluster: &Cluster,
+    count: i32,
+    work: impl Fn(client::Cluster, i32) -> F,
+) -> Result<Vec<T>>
+where
+    F: Future<Output = Result<T>> + 'static,
+{
+    let world = World::real(RealOptions::default());
+    let options = ClusterOptions {
+        bootstrap: vec![cluster.address(1).to_string()],
+        retry_for: Duration::from_secs(120),
+        ..Default::default()
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    LocalSet::new().block_on(&runtime, async {
+        let mut tasks = JoinSet::new();
+        for index in 0..count {
+            tasks.spawn_local(work(client::Cluster::new(world.clone(), options.clone()), index));
+        }
+        tasks.join_all().await.into_iter().collect()
+    })
+}
