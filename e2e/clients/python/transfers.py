@@ -3,6 +3,7 @@
 Arguments: BOOTSTRAP LEDGER TRANSACTIONAL_ID.
 """
 
+import os
 import random
 import sys
 import time
@@ -27,13 +28,18 @@ def apply(producer: Producer, consumer: Consumer, ledger: str, batch: list[Messa
             producer.produce(ledger, f"{number},{payee},{cents}", payee)
         offsets = {message.partition(): position(message, 1) for message in batch}
         group = consumer.consumer_group_metadata()
-        producer.send_offsets_to_transaction(list(offsets.values()), group)
+        producer.send_offsets_to_transaction(list(offsets.values()), group, 10)
         # Most kills should hit an open transaction, and some transactions abort on purpose.
         time.sleep(0.3)
         if random.random() > 0.1:
             producer.commit_transaction()
             return True
     except KafkaException as error:
+        if error.args[0].retriable():
+            # librdkafka can keep waiting for a group coordinator whose broker handle it has
+            # removed, without sending a request. See docs/transactions.md.
+            print("restarting:", error, file=sys.stderr, flush=True)
+            os.execv(sys.executable, [sys.executable, *sys.argv])
         print("aborting:", error, file=sys.stderr)
     producer.abort_transaction()
     return False
