@@ -6,5 +6,6 @@ resources:
   - crds/consumergroups.yaml
   - crds/deletion-protection.yaml
   - crds/topics.yaml
+  - crds/users.yaml
   - operator/namespace.yaml
   - operator/operator.yaml

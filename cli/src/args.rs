@@ -61,7 +61,7 @@ pub(crate) enum Command {
     Produce(commands::produce::ProduceArgs),
     /// Consume records and print them
     Consume(commands::consume::ConsumeArgs),
-    /// Show Clusters, Topics and ConsumerGroups with their conditions
+    /// Show Clusters, Topics, ConsumerGroups and Users with their conditions
     Get(commands::get::GetArgs),
     /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),

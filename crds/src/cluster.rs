@@ -1,7 +1,6 @@
 //! The Cluster: brokers, their storage, where clients connect, and their settings.
 //!
-//! Only fields whose feature exists are here: security and rollout arrive with their features. What is
-//! about pods and volumes acts on Kubernetes; a laptop checks it and goes on without.
+//! What is about pods and volumes acts on Kubernetes; a laptop checks it and goes on without.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,8 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::conditions::{Condition, reasons};
 use crate::duration::{Span, SpanOrManual};
+pub use crate::listener::{Listener, ListenerType};
 use crate::quantity::Quantity;
 use crate::rules;
+use crate::security::{Authorization, InternalProtocol, NetworkPolicy, Security, SecurityStatus};
 use crate::template::Template;
 use crate::tiering::{Bootstrap, FromBucketMode, TieredStorage};
 
@@ -71,6 +72,15 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<Listener>,
+    /// Enables ACLs: a request is denied unless an ACL allows it. Set it to `{}` for the defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<Authorization>,
+    /// Mutual TLS among the brokers and the operator, and the certificate authorities.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<Security>,
+    /// The generated NetworkPolicy. See also each listener's `networkPolicyPeers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_policy: Option<NetworkPolicy>,
     /// Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<256>")]
@@ -82,7 +92,7 @@ pub struct ClusterSpec {
     /// Handling of pod evictions and lost nodes.
     #[serde(default)]
     pub disruption: Disruption,
-    /// Namespaces whose Topics and ConsumerGroups may reference this Cluster.
+    /// Namespaces whose Topics, ConsumerGroups and Users may reference this Cluster.
     #[serde(default)]
     pub allowed_namespaces: AllowedNamespaces,
     /// Container image of the brokers. Defaults to the operator's image at the time the Cluster was
@@ -219,44 +229,6 @@ pub enum PoolRoles {
     Controller,
 }
 
-/// A client listener.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Listener {
-    /// Name of the listener. Reserved names: bootstrap, brokers, connection, controller, forward,
-    /// http and internal.
-    #[schemars(length(min = 1, max = 15), regex(pattern = r"^[a-z][a-z0-9]*$"))]
-    pub name: String,
-    /// Port of the brokers and the bootstrap Service. 9090, 9091 and 9644 are reserved.
-    #[schemars(range(min = 1024, max = 65_535))]
-    pub port: i32,
-    /// How the listener is exposed. `Internal`: inside Kubernetes only. `NodePort`: on node ports.
-    /// `LoadBalancer`: through one load balancer per broker.
-    #[serde(default, rename = "type")]
-    pub type_: ListenerType,
-    /// Host advertised to external clients; `{id}` is replaced by the broker id. Defaults to the
-    /// address of the node or load balancer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub advertised_host: Option<String>,
-    /// Annotations for the listener's Services, for example to configure load balancers.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "rules::config_schema::<32>")]
-    pub annotations: BTreeMap<String, String>,
-}
-
-/// From where a listener can be reached.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ListenerType {
-    /// From pods.
-    #[default]
-    Internal,
-    /// On a port of the nodes.
-    NodePort,
-    /// Through a load balancer for each broker.
-    LoadBalancer,
-}
-
 /// Where brokers stand.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -370,6 +342,32 @@ impl AllowedNamespaces {
 const DEFAULT_REPLICAS: i32 = 3;
 
 impl ClusterSpec {
+    /// The declared listeners, or the default one.
+    pub fn client_listeners(&self) -> Vec<Listener> {
+        match self.listeners.as_slice() {
+            [] => vec![Listener { name: "client".to_owned(), port: 9092, ..Listener::default() }],
+            declared => declared.to_vec(),
+        }
+    }
+
+    /// Whether a client listener uses TLS or authentication.
+    pub fn has_secured_listener(&self) -> bool {
+        self.listeners.iter().any(|it| it.tls || it.authentication.is_some())
+    }
+
+    /// Whether the internal listener is to use mutual TLS; `None` if the spec leaves that open.
+    pub fn wants_internal_tls(&self) -> Option<bool> {
+        match self.security.as_ref().and_then(|it| it.internal) {
+            Some(protocol) => Some(protocol == InternalProtocol::MutualTls),
+            None => (self.authorization.is_some() || self.has_secured_listener()).then_some(true),
+        }
+    }
+
+    /// Whether the spec asks for TLS, authentication or authorization anywhere.
+    pub fn wants_security(&self) -> bool {
+        self.has_secured_listener() || self.wants_internal_tls() == Some(true)
+    }
+
     /// How many nodes there are, over all pools.
     pub fn node_count(&self) -> i32 {
         match self.node_pools.as_slice() {
@@ -438,6 +436,9 @@ pub struct ClusterStatus {
     /// An upgrade that has not been finalized.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
+    /// State of internal TLS, authorization and the certificate authorities.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<SecurityStatus>,
     /// Status of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
@@ -558,6 +559,12 @@ reasons! {
         NodeLost: "A node is unreachable, and its broker cannot move until the node is confirmed \
                    down.",
         Hibernated: "All brokers are stopped by `spec.hibernated`. Volumes are kept.",
+        Secured: "Every Kafka port authenticates its clients, and ACLs are enforced.",
+        Unauthenticated: "A Kafka port accepts clients without credentials.",
+        AuthorizationDisabled: "Every authenticated client has full access.",
+        Securing: "A change to internal TLS, authorization or a CA is in progress.",
+        DriftCorrected: "A manual change to the NetworkPolicy was reverted. Used in a Warning \
+            Event.",
         Paused: "Reconciliation is paused.",
         Deleting: "The Cluster is being deleted.",
     }

@@ -6,7 +6,8 @@
 //!
 //! | file | what it holds |
 //! | --- | --- |
-//! | [`cluster`], [`topic`], [`consumer_group`] | the three kinds: spec, status, reasons |
+//! | [`cluster`], [`topic`], [`consumer_group`], [`user`] | the kinds: spec, status, reasons |
+//! | [`listener`], [`security`] | client listeners; certificates, authentication and authorization |
 //! | [`template`] | what a person adds to the brokers' pods |
 //! | [`tiering`] | where old segments go, and what stays on disk |
 //! | [`conditions`] | conditions in the standard form, shared by all |
@@ -23,14 +24,17 @@ pub mod cluster_ref;
 pub mod conditions;
 pub mod consumer_group;
 pub mod duration;
+pub mod listener;
 pub mod parse;
 pub mod quantity;
 pub mod resource;
 pub mod rules;
 pub mod schema;
+pub mod security;
 pub mod template;
 pub mod tiering;
 pub mod topic;
+pub mod user;
 pub mod yaml;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
@@ -43,6 +47,7 @@ pub use quantity::Quantity;
 pub use resource::{Key, Kind, Resource};
 pub use rules::{FieldError, validate};
 pub use topic::{Topic, TopicSpec, TopicStatus};
+pub use user::{User, UserSpec, UserStatus};
 
 /// The API group of all kinds.
 pub const GROUP: &str = "klamm.io";

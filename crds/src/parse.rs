@@ -19,7 +19,7 @@ use serde_saphyr::Spanned;
 
 use crate::rules::{Declared, FieldError, broken_rules};
 use crate::schema::{self, field_path, item_path, nearest};
-use crate::{API_VERSION, Cluster, ConsumerGroup, GROUP, Kind, Resource, Topic};
+use crate::{API_VERSION, Cluster, ConsumerGroup, GROUP, Kind, Resource, Topic, User};
 
 /// The most YAML documents in one text.
 const DOCUMENTS_MAX: usize = 20_000;
@@ -264,6 +264,7 @@ fn place(places: &Places, path: &str) -> (u64, u64) {
 
 fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
     static CLUSTER: LazyLock<Value> = LazyLock::new(schema::of::<Cluster>);
+    static USER: LazyLock<Value> = LazyLock::new(schema::of::<User>);
     static TOPIC: LazyLock<Value> = LazyLock::new(schema::of::<Topic>);
     static CONSUMER_GROUP: LazyLock<Value> = LazyLock::new(schema::of::<ConsumerGroup>);
     match kind(value).map_err(|error| vec![error])? {
@@ -271,6 +272,7 @@ fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
             typed::<Cluster>(&CLUSTER, value).map(|it| Resource::Cluster(Box::new(it)))
         }
         Kind::Topic => typed::<Topic>(&TOPIC, value).map(|it| Resource::Topic(Box::new(it))),
+        Kind::User => typed::<User>(&USER, value).map(|it| Resource::User(Box::new(it))),
         Kind::ConsumerGroup => typed::<ConsumerGroup>(&CONSUMER_GROUP, value)
             .map(|it| Resource::ConsumerGroup(Box::new(it))),
     }
@@ -282,7 +284,7 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
             .hint("begin with apiVersion: klamm.io/v1alpha1 and kind: Topic"));
     };
     let text = |key: &str| object.get(key).and_then(Value::as_str);
-    let kinds = "Cluster, Topic, ConsumerGroup";
+    let kinds = "Cluster, Topic, ConsumerGroup, User";
     let Some(name) = text("kind") else {
         return Err(FieldError::new("kind", "is required").hint(format!("one of {kinds}")));
     };

@@ -1,13 +1,13 @@
-//! Any of the three kinds, and the key that names one.
+//! Any of the kinds, and the key that names one.
 
 use std::fmt;
 
 use kube::Resource as _;
 use kube::core::ObjectMeta;
 
-use crate::{Cluster, Condition, ConsumerGroup, Topic};
+use crate::{Cluster, Condition, ConsumerGroup, Topic, User};
 
-/// The three kinds, in the order in which they are reconciled.
+/// The kinds, in the order in which they are reconciled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Brokers.
@@ -16,17 +16,20 @@ pub enum Kind {
     Topic,
     /// A window onto a consumer group.
     ConsumerGroup,
+    /// One principal.
+    User,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Cluster, Self::Topic, Self::ConsumerGroup];
+    pub const ALL: [Self; 4] = [Self::Cluster, Self::Topic, Self::ConsumerGroup, Self::User];
 
     /// The word in a document's `kind`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "Cluster",
             Self::Topic => "Topic",
+            Self::User => "User",
             Self::ConsumerGroup => "ConsumerGroup",
         }
     }
@@ -56,7 +59,7 @@ impl fmt::Display for Key {
     }
 }
 
-/// Any of the three kinds.
+/// Any of the kinds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Resource {
     /// Brokers.
@@ -65,6 +68,8 @@ pub enum Resource {
     Topic(Box<Topic>),
     /// A window onto a consumer group.
     ConsumerGroup(Box<ConsumerGroup>),
+    /// One principal.
+    User(Box<User>),
 }
 
 impl Resource {
@@ -78,6 +83,7 @@ impl Resource {
         match self {
             Self::Cluster(_) => Kind::Cluster,
             Self::Topic(_) => Kind::Topic,
+            Self::User(_) => Kind::User,
             Self::ConsumerGroup(_) => Kind::ConsumerGroup,
         }
     }
@@ -87,6 +93,7 @@ impl Resource {
         match self {
             Self::Cluster(it) => it.meta(),
             Self::Topic(it) => it.meta(),
+            Self::User(it) => it.meta(),
             Self::ConsumerGroup(it) => it.meta(),
         }
     }
@@ -96,6 +103,7 @@ impl Resource {
         match self {
             Self::Cluster(it) => it.meta_mut(),
             Self::Topic(it) => it.meta_mut(),
+            Self::User(it) => it.meta_mut(),
             Self::ConsumerGroup(it) => it.meta_mut(),
         }
     }
@@ -105,6 +113,7 @@ impl Resource {
         let conditions = match self {
             Self::Cluster(it) => it.status.as_ref().map(|status| &status.conditions),
             Self::Topic(it) => it.status.as_ref().map(|status| &status.conditions),
+            Self::User(it) => it.status.as_ref().map(|status| &status.conditions),
             Self::ConsumerGroup(it) => it.status.as_ref().map(|status| &status.conditions),
         };
         conditions.map(Vec::as_slice).unwrap_or_default()
@@ -115,8 +124,11 @@ impl Resource {
         match (self, other) {
             (Self::Cluster(a), Self::Cluster(b)) => a.spec == b.spec,
             (Self::Topic(a), Self::Topic(b)) => a.spec == b.spec,
+            (Self::User(a), Self::User(b)) => a.spec == b.spec,
             (Self::ConsumerGroup(a), Self::ConsumerGroup(b)) => a.spec == b.spec,
-            (Self::Cluster(_) | Self::Topic(_) | Self::ConsumerGroup(_), _) => false,
+            (Self::Cluster(_) | Self::Topic(_) | Self::ConsumerGroup(_) | Self::User(_), _) => {
+                false
+            }
         }
     }
 }

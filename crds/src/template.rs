@@ -100,7 +100,7 @@ fn open_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }
 
-fn open_list<const MAX: usize>(_: &mut SchemaGenerator) -> Schema {
+pub(crate) fn open_list<const MAX: usize>(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
         "maxItems": MAX,

@@ -8,7 +8,8 @@ use serde_json::{Map, Number, Value};
 use crate::cluster::ClusterReason;
 use crate::consumer_group::GroupReason;
 use crate::topic::TopicReason;
-use crate::{API_VERSION, Cluster, ConsumerGroup, Topic};
+use crate::user::UserReason;
+use crate::{API_VERSION, Cluster, ConsumerGroup, Topic, User};
 
 /// Kubernetes' client-side apply keeps a copy of the object in an annotation of at most 256 KiB; half of
 /// that is our limit for one CRD.
@@ -16,7 +17,7 @@ pub const MAX_BYTES: usize = 128 * 1024;
 
 /// Every CRD, as a JSON value.
 pub fn definitions() -> Vec<Value> {
-    [Cluster::crd(), Topic::crd(), ConsumerGroup::crd()]
+    [Cluster::crd(), Topic::crd(), ConsumerGroup::crd(), User::crd()]
         .into_iter()
         .map(|crd| {
             let mut crd =
@@ -60,7 +61,7 @@ pub fn yaml() -> Vec<(String, String)> {
 pub fn reference() -> String {
     let mut page = format!(
         "# Resources\n\n\
-         Every field of `Cluster`, `Topic` and `ConsumerGroup` (`{API_VERSION}`). Generated from \
+         Every field of `Cluster`, `Topic`, `ConsumerGroup` and `User` (`{API_VERSION}`). Generated from \
          `crds/src`;\nrefresh with `KLAMM_UPDATE=1 cargo test -p crds --test generated`.\n\n\
          Sizes are strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
          `1h30m`.\n"
@@ -69,6 +70,7 @@ pub fn reference() -> String {
         ClusterReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect::<Vec<_>>(),
         TopicReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
         GroupReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
+        UserReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
     ];
     for (crd, reasons) in definitions().iter().zip(reasons) {
         kind(&mut page, crd, &reasons);

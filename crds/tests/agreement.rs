@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crds::rules::Declared;
-use crds::{Cluster, ConsumerGroup, Topic, schema};
+use crds::{Cluster, ConsumerGroup, Topic, User, schema};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -102,6 +102,7 @@ fn the_laptop_and_the_crd_agree_on_every_object() {
         match case.kind.as_str() {
             "Cluster" => check::<Cluster>(&case),
             "Topic" => check::<Topic>(&case),
+            "User" => check::<User>(&case),
             "ConsumerGroup" => check::<ConsumerGroup>(&case),
             other => panic!("{}: unknown kind {other}", case.case),
         }
@@ -118,11 +119,15 @@ fn every_rule_is_broken_by_some_object() {
             broken.extend(match case.kind.as_str() {
                 "Cluster" => broken_rules::<Cluster>(old.as_ref(), &new),
                 "Topic" => broken_rules::<Topic>(old.as_ref(), &new),
+                "User" => broken_rules::<User>(old.as_ref(), &new),
                 _ => broken_rules::<ConsumerGroup>(old.as_ref(), &new),
             });
         }
     }
-    let all = names::<Cluster>().chain(names::<Topic>()).chain(names::<ConsumerGroup>());
+    let all = names::<Cluster>()
+        .chain(names::<Topic>())
+        .chain(names::<User>())
+        .chain(names::<ConsumerGroup>());
     let missing: Vec<_> = all.filter(|rule| !broken.contains(rule)).collect();
     assert!(missing.is_empty(), "no object breaks {missing:?}");
 }
@@ -147,6 +152,7 @@ fn broken_rules<T: Declared>(old: Option<&Value>, new: &Value) -> Vec<(String, &
 fn no_rule_costs_more_than_the_api_server_allows() {
     check_costs::<Cluster>();
     check_costs::<Topic>();
+    check_costs::<User>();
     check_costs::<ConsumerGroup>();
 }
 

@@ -551,3 +551,60 @@
 - case: a warning without an alarm
   kind: ConsumerGroup
   spec: {clusterRef: {name: demo}, lag: {warn: 11}}
+
+# --- Security
+
+- case: a secured Cluster
+  kind: Cluster
+  spec:
+    storage: {size: 1Gi}
+    listeners:
+      - {name: client, port: 9092, authentication: {type: SCRAM}, networkPolicyPeers: [{podSelector: {}}]}
+      - {name: mutual, port: 9093, tls: true, certificateSecretName: mine, authentication: {type: TLS}}
+      - name: tokens
+        port: 9094
+        tls: true
+        authentication: {type: OAuth, oauth: {issuer: a, audience: b, jwksUrl: "https://example.org/keys"}}
+    authorization: {superUsers: ["User:CN=admin"], namespaces: [{name: shop, resources: ["shop.*"]}]}
+    security: {clusterCA: {rotation: one, overlap: 1h}, clientCA: {secretName: mine}}
+- case: client certificates without TLS
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: client, port: 9092, authentication: {type: TLS}}]}
+  blames: [spec.listeners]
+- case: tokens without an issuer
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: client, port: 9092, tls: true, authentication: {type: OAuth}}]}
+  blames: [spec.listeners]
+- case: an empty list of peers, which would allow all sources
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: client, port: 9092, networkPolicyPeers: []}]}
+  blames: ["spec.listeners[0].networkPolicyPeers"]
+- case: ACLs with an open internal listener
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, authorization: {}, security: {internal: Plaintext}}
+  blames: [spec.authorization]
+- case: super users in two places
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, authorization: {}, config: {super.users: "User:a"}}
+  blames: [spec.authorization]
+- case: a User with everything
+  kind: User
+  spec:
+    clusterRef: {name: demo}
+    authentication: {type: SCRAM, passwordSecretRef: {name: mine, key: password}}
+    producer: {topics: [orders, "shop.*"], transactionalIds: ["shop-*"]}
+    consumer: {topics: ["*"], groups: [shop]}
+    acls: [{resource: Cluster, operations: [Describe]}, {resource: Topic, name: hr, prefix: true, deny: true, operations: [All]}]
+    quotas: {producerByteRate: 1Mi, requestPercentage: 50}
+- case: a User with another identity
+  kind: User
+  was: {clusterRef: {name: demo}, authentication: {type: SCRAM}}
+  spec: {clusterRef: {name: other}, username: a, secretName: b, authentication: {type: TLS}}
+  blames: [spec.clusterRef, spec.username, spec.secretName, spec.authentication.type]
+- case: a password for a certificate, and an ACL without a name
+  kind: User
+  spec:
+    clusterRef: {name: demo}
+    authentication: {type: TLS, passwordSecretRef: {name: mine, key: password}}
+    acls: [{resource: Topic, operations: [Read]}]
+  blames: [spec.authentication.passwordSecretRef, spec.acls]

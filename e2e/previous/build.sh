@@ -5,6 +5,11 @@ repository=$1
 mkdir source
 git -C "$repository" archive "$(cat commit)" | tar --extract --directory source
 ln -s source/charts charts
+# An archive of that image which was built before.
+if [ -n "${PREVIOUS_IMAGE:-}" ]; then
+  cp "$PREVIOUS_IMAGE" klamm.tar
+  exit
+fi
 export CARGO_TARGET_DIR=$PWD/target
 cd source
 cargo run --quiet --package xtask -- image --profile dev --name klamm:previous --output ../klamm.tar

@@ -19,7 +19,9 @@ pub mod kafka;
 pub mod now;
 pub mod platform;
 pub mod reconcile;
+pub mod security;
 pub mod topic;
+mod user;
 
 pub use kafka::{Admin, AdminError};
 pub use now::Now;

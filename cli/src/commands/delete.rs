@@ -20,7 +20,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 #[command(
     after_help = "Deleting a Topic deletes its records, unless it has deletionPolicy: Retain. \
                   Deleting a ConsumerGroup keeps the group, unless it has deletionPolicy: \
-                  DeleteGroup. Deleting a Cluster stops its brokers and keeps its data on \
+                  DeleteGroup. Deleting a User revokes its credential and ACLs. \
+                  Deleting a Cluster stops its brokers and keeps its data on \
                   disk.\nRemoving a document from a file deletes nothing."
 )]
 pub(crate) struct DeleteArgs {
@@ -43,6 +44,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
         let cluster = match &resource {
             Resource::Cluster(_) => resource.key().name,
             Resource::Topic(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
+            Resource::User(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
             Resource::ConsumerGroup(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
         };
         let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster));
@@ -106,7 +108,9 @@ async fn wait(world: &World, dir: &Path, keys: &[Key], timeout: Duration) -> Res
         let left = keys.iter().find(|key| match key.kind {
             // Once no broker runs, nobody writes the file.
             Kind::Cluster => status_file::is_running(&*world.disk, dir),
-            Kind::Topic | Kind::ConsumerGroup => there.iter().any(|it| it.key() == **key),
+            Kind::Topic | Kind::ConsumerGroup | Kind::User => {
+                there.iter().any(|it| it.key() == **key)
+            }
         });
         match left {
             None if !is_asked => break,

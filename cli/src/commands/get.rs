@@ -14,7 +14,7 @@ use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 use crate::status_file::{self, StatusFile};
 
-/// Show Clusters, Topics and ConsumerGroups with their conditions.
+/// Show Clusters, Topics, ConsumerGroups and Users with their conditions.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Resources are read from the status.json of a `klamm up` that runs in this \
@@ -45,12 +45,15 @@ enum KindArg {
     Topics,
     #[value(alias = "group", alias = "consumergroups", alias = "consumergroup", alias = "klg")]
     Groups,
+    #[value(alias = "user", alias = "klu")]
+    Users,
 }
 
 impl KindArg {
     fn holds(self, kind: Kind) -> bool {
         match self {
             Self::All => true,
+            Self::Users => kind == Kind::User,
             Self::Clusters => kind == Kind::Cluster,
             Self::Topics => kind == Kind::Topic,
             Self::Groups => kind == Kind::ConsumerGroup,
@@ -118,6 +121,7 @@ pub(crate) fn table(kind: Kind) -> Table {
         Kind::Cluster => {
             &["CLUSTER", "READY", "BROKERS", "DESIRED", "STATUS", "BOOTSTRAP", "MESSAGE"]
         }
+        Kind::User => &["USER", "CLUSTER", "PRINCIPAL", "SECRET", "READY", "STATUS", "MESSAGE"],
         Kind::Topic => {
             &["TOPIC", "CLUSTER", "PARTITIONS", "REPLICAS", "READY", "STATUS", "MESSAGE"]
         }
@@ -140,6 +144,12 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
             let desired = it.spec.node_count().to_string();
             vec![name, ready, brokers, desired, status, bootstrap.unwrap_or_default(), message]
         }
+        Resource::User(it) => {
+            let found = it.status.clone().unwrap_or_default();
+            let (principal, secret) =
+                (found.principal.unwrap_or_default(), found.secret_name.unwrap_or_default());
+            vec![name, it.spec.cluster_ref.name.clone(), principal, secret, ready, status, message]
+        }
         Resource::Topic(it) => {
             let found = it.status.clone().unwrap_or_default();
             let (partitions, replicas) = (number(found.partitions), number(found.replicas));
@@ -158,6 +168,10 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
 }
 
 fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
+    if args.kind == KindArg::Users {
+        return Err(Failure::new("User resources need a running `klamm up`")
+            .hint("set --data-dir, or list the brokers' credentials with `klamm user list`"));
+    }
     session::run(async {
         let admin = session::admin(&args.connect)?;
         let cluster = admin.describe_cluster().await?;

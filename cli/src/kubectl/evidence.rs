@@ -41,7 +41,7 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &LookArgs) -> Evi
     });
     facts.is_kubernetes = true;
     let mut resources = vec![cluster.clone()];
-    for kind in ["topics.klamm.io", "consumergroups.klamm.io"] {
+    for kind in ["topics.klamm.io", "consumergroups.klamm.io", "users.klamm.io"] {
         match kubectl.naming(cluster, kind) {
             Ok((found, lack)) => {
                 resources.extend(found);

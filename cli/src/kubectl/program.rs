@@ -123,6 +123,10 @@ impl Kubectl {
         cluster: &Value,
         kind: &str,
     ) -> Result<(Vec<Value>, Option<Failure>), Failure> {
+        // An operator that predates Users has no CRD for them, and reports no security status.
+        if kind == "users.klamm.io" && cluster["status"]["security"].is_null() {
+            return Ok((Vec::new(), None));
+        }
         let is_shared =
             matches!(text(&cluster["spec"]["allowedNamespaces"]["from"]), "All" | "Names");
         let (mut found, lack) = match is_shared.then(|| self.get(&[kind, "--all-namespaces"])) {

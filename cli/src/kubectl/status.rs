@@ -34,7 +34,11 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
         ]);
     }
     brokers.print()?;
-    for (kind, head) in [("topics.klamm.io", "TOPIC"), ("consumergroups.klamm.io", "GROUP")] {
+    for (kind, head) in [
+        ("topics.klamm.io", "TOPIC"),
+        ("consumergroups.klamm.io", "GROUP"),
+        ("users.klamm.io", "USER"),
+    ] {
         let (all, lack) = kubectl.naming(cluster, kind)?;
         let mut table = Table::new(&[head, "READY", "MESSAGE"]);
         for resource in &all {

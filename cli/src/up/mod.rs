@@ -27,6 +27,7 @@ pub(crate) mod files;
 mod platform;
 mod resources;
 mod seat;
+mod secrets;
 mod settings;
 mod shrink;
 mod view;

@@ -181,6 +181,7 @@ fn mark_rejected(resource: &mut Resource, why: &str, at: &str) {
     let all = match resource {
         Resource::Cluster(it) => &mut it.status.get_or_insert_default().conditions,
         Resource::Topic(it) => &mut it.status.get_or_insert_default().conditions,
+        Resource::User(it) => &mut it.status.get_or_insert_default().conditions,
         Resource::ConsumerGroup(it) => &mut it.status.get_or_insert_default().conditions,
     };
     for (type_, holds) in [(READY, false), (STALLED, true)] {
@@ -216,10 +217,17 @@ fn merged(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<Fie
     let errors = match (old, &new) {
         (Resource::Cluster(old), Resource::Cluster(new)) => crds::validate(Some(&**old), &**new),
         (Resource::Topic(old), Resource::Topic(new)) => crds::validate(Some(&**old), &**new),
+        (Resource::User(old), Resource::User(new)) => crds::validate(Some(&**old), &**new),
         (Resource::ConsumerGroup(old), Resource::ConsumerGroup(new)) => {
             crds::validate(Some(&**old), &**new)
         }
-        (Resource::Cluster(_) | Resource::Topic(_) | Resource::ConsumerGroup(_), _) => Vec::new(),
+        (
+            Resource::Cluster(_)
+            | Resource::Topic(_)
+            | Resource::ConsumerGroup(_)
+            | Resource::User(_),
+            _,
+        ) => Vec::new(),
     };
     if !errors.is_empty() {
         return Err(errors);
@@ -240,10 +248,17 @@ fn copy_status(from: &Resource, to: &mut Resource) {
     match (from, to) {
         (Resource::Cluster(from), Resource::Cluster(to)) => to.status.clone_from(&from.status),
         (Resource::Topic(from), Resource::Topic(to)) => to.status.clone_from(&from.status),
+        (Resource::User(from), Resource::User(to)) => to.status.clone_from(&from.status),
         (Resource::ConsumerGroup(from), Resource::ConsumerGroup(to)) => {
             to.status.clone_from(&from.status);
         }
-        (Resource::Cluster(_) | Resource::Topic(_) | Resource::ConsumerGroup(_), _) => {}
+        (
+            Resource::Cluster(_)
+            | Resource::Topic(_)
+            | Resource::ConsumerGroup(_)
+            | Resource::User(_),
+            _,
+        ) => {}
     }
 }
 

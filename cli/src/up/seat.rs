@@ -53,9 +53,9 @@ impl Here {
         started.map(|running| Self { running, tasks })
     }
 
-    /// Where clients connect, if anywhere.
-    pub(super) fn address(&self) -> Option<SocketAddr> {
-        self.running.addresses().first().map(|(_, address)| *address)
+    /// The address of the listener at `index` in `listeners`.
+    pub(super) fn address(&self, index: usize) -> Option<SocketAddr> {
+        self.running.addresses().get(index).map(|(_, address)| *address)
     }
 
     /// Bytes that its logs take.

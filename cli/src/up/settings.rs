@@ -17,6 +17,8 @@ const TOGETHER: &str =
     "group.initial.rebalance.delay.ms=0\ndefault.replication.factor=3\nmin.insync.replicas=2";
 /// So many are enough, as on Kubernetes.
 const ENOUGH: i32 = 3;
+/// A secured Cluster has one block of this many ports per listener: the first client listener, the internal one, then the rest.
+const PORT_BLOCK: i32 = 5;
 
 /// The brokers of a Cluster, as they should run here.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub(super) struct Brokers {
     pub(super) config: BTreeMap<String, String>,
     /// The id of the cluster that they go on with, if there is one.
     pub(super) former: Option<String>,
+    /// The names of the client listeners if the Cluster uses security; otherwise empty.
+    pub(super) secured_listeners: Vec<String>,
 }
 
 impl Brokers {
@@ -40,7 +44,7 @@ impl Brokers {
         let mut config = spec.config.clone();
         config.extend(spec.bucket_settings());
         let former = spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
-        Self { count, storage_bytes, config, former }
+        Self { count, storage_bytes, config, former, secured_listeners: Vec::new() }
     }
 }
 
@@ -84,25 +88,61 @@ impl CommandLine {
         self.listen.1 != 0
     }
 
-    fn of_broker(&self, id: i32) -> Vec<String> {
+    /// The hosts that clients may connect to.
+    pub(super) fn hosts(&self) -> impl Iterator<Item = String> {
+        let hosts = self
+            .advertise
+            .iter()
+            .chain([&self.listen])
+            .map(|(host, _)| host.trim_matches(['[', ']']));
+        hosts.filter(|host| !["", "0.0.0.0", "::"].contains(host)).map(str::to_owned)
+    }
+
+    fn internal_address(&self, id: i32) -> String {
+        format!("127.0.0.1:{}", nth(self.listen.1, id + PORT_BLOCK))
+    }
+
+    fn listeners(&self, id: i32, secured: &[String], (host, port): &(String, u16)) -> String {
+        if secured.is_empty() {
+            return format!("PLAINTEXT://{host}:{}", nth(*port, id));
+        }
+        let mut all = vec![format!("INTERNAL://{}", self.internal_address(id))];
+        for (name, block) in secured.iter().zip([0].into_iter().chain(2..)) {
+            all.push(format!(
+                "{}://{host}:{}",
+                name.to_uppercase(),
+                nth(*port, id + block * PORT_BLOCK)
+            ));
+        }
+        all.join(",")
+    }
+
+    fn of_broker(&self, id: i32, secured: &[String]) -> Vec<String> {
         let address = |(host, port): &(String, u16)| format!("{host}:{}", nth(*port, id));
         let http = self.http.as_ref().map(address).unwrap_or_default();
         let mut settings = vec![
-            format!("listeners=PLAINTEXT://{}", address(&self.listen)),
+            format!("listeners={}", self.listeners(id, secured, &self.listen)),
             format!("klamm.http.listener={http}"),
         ];
         if let Some(advertise) = &self.advertise {
-            settings.push(format!("advertised.listeners=PLAINTEXT://{}", address(advertise)));
+            settings
+                .push(format!("advertised.listeners={}", self.listeners(id, secured, advertise)));
+        }
+        if !secured.is_empty() {
+            settings.push("inter.broker.listener.name=INTERNAL".to_owned());
         }
         settings.extend(self.set.iter().cloned());
         settings
     }
 
     /// How the brokers reach each other, on this machine.
-    fn voters(&self, count: i32) -> String {
+    fn voters(&self, wanted: &Brokers) -> String {
         let (host, port) = &self.listen;
         let host = if host == "0.0.0.0" || host.is_empty() { "127.0.0.1" } else { host };
-        let voters = (1..=count).map(|id| format!("{id}@{host}:{}", nth(*port, id)));
+        let voters = (1..=wanted.count).map(|id| match wanted.secured_listeners.is_empty() {
+            true => format!("{id}@{host}:{}", nth(*port, id)),
+            false => format!("{id}@{}", self.internal_address(id)),
+        });
         voters.collect::<Vec<_>>().join(",")
     }
 }
@@ -132,10 +172,10 @@ pub(super) fn of_broker(
         wanted.config.iter().map(|(key, value)| format!("{key}={value}")).collect();
     set.push(format!("klamm.storage.limit.bytes={}", wanted.storage_bytes));
     set.push(format!("log.dirs={}", dir_of(dir, id).display()));
-    set.extend(command_line.of_broker(id));
+    set.extend(command_line.of_broker(id, &wanted.secured_listeners));
     if wanted.count > 1 {
         set.push(format!("node.id={id}"));
-        set.push(format!("controller.quorum.voters={}", command_line.voters(wanted.count)));
+        set.push(format!("controller.quorum.voters={}", command_line.voters(wanted)));
     }
     set.extend(cluster_id.map(|cluster_id| format!("klamm.cluster.id={cluster_id}")));
     let laptop = if wanted.count >= ENOUGH { TOGETHER } else { ALONE };
@@ -159,7 +199,13 @@ mod tests {
     }
 
     fn wanted(count: i32, config: BTreeMap<String, String>) -> Brokers {
-        Brokers { count, storage_bytes: 1 << 30, config, former: None }
+        Brokers {
+            count,
+            storage_bytes: 1 << 30,
+            config,
+            former: None,
+            secured_listeners: Vec::new(),
+        }
     }
 
     fn delay(environment: &[&str], cluster: &[&str], set: &[&str]) -> i32 {

@@ -112,7 +112,14 @@ fn lines(shown: &Shown, figures: &Figures, up_for: Duration) -> Vec<Line> {
         let brokers = format!("{brokers}/{}", it.spec.node_count());
         clusters.row([resource.key().name, ready, brokers, reason, message]);
     }
-    for table in [clusters, topics(shown, figures), groups(shown, figures)] {
+    let mut users = Table::new(&["USER", "READY", "STATUS", ""]);
+    for resource in of(Kind::User) {
+        let (ready, reason, message) = state(shown, resource);
+        users.row([resource.key().name, ready, reason, message]);
+    }
+    let users = (!users.is_empty()).then_some(users);
+    for table in [clusters, topics(shown, figures), groups(shown, figures)].into_iter().chain(users)
+    {
         lines.push(Line::from(String::new()));
         lines.extend(Line::of_table(table.lines()));
     }

@@ -16,3 +16,4 @@ mod seeing;
 mod settings;
 mod transactions;
 mod up;
+mod users;

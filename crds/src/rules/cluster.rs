@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{Holds, Rule};
 use crate::ClusterSpec;
 use crate::cluster::{NamespacesFrom, NodePool, PoolRoles};
+use crate::security::AuthenticationType;
 
 /// Broker settings that follow from the Cluster itself, and may not be set in `config`.
 pub const OWNED_SETTINGS: [&str; 12] = [
@@ -251,6 +252,53 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         holds: Holds::Always(|new| {
             let allowed = &new.allowed_namespaces;
             allowed.names.is_empty() || allowed.from == NamespacesFrom::Names
+        }),
+    },
+    Rule {
+        field: ".listeners",
+        cel: "!has(self.listeners) || self.listeners.all(it, (has(it.tls) && it.tls) || \
+              (!has(it.certificateSecretName) && (!has(it.authentication) || \
+              it.authentication.type == 'SCRAM')))",
+        message: "need tls: true for certificateSecretName and for TLS or OAuth authentication",
+        holds: Holds::Always(|new| {
+            new.listeners.iter().all(|it| {
+                it.tls
+                    || (it.certificate_secret_name.is_none()
+                        && it
+                            .authentication_type()
+                            .is_none_or(|it| it == AuthenticationType::Scram))
+            })
+        }),
+    },
+    Rule {
+        field: ".listeners",
+        cel: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || \
+              has(it.authentication.oauth) == (it.authentication.type == 'OAuth'))",
+        message: "must have authentication.oauth if, and only if, the type is OAuth",
+        holds: Holds::Always(|new| {
+            let mut all = new.listeners.iter().filter_map(|it| it.authentication.as_ref());
+            all.all(|it| it.oauth.is_some() == (it.type_ == AuthenticationType::OAuth))
+        }),
+    },
+    Rule {
+        field: ".authorization",
+        cel: "!has(self.authorization) || !has(self.security) || !has(self.security.internal) \
+              || self.security.internal == 'MutualTLS'",
+        message: "requires security.internal: MutualTLS, because the internal listener bypasses \
+                  ACLs",
+        holds: Holds::Always(|new| {
+            new.authorization.is_none() || new.wants_internal_tls() == Some(true)
+        }),
+    },
+    Rule {
+        field: ".authorization",
+        cel: "!has(self.config) || ['authorizer.class.name', 'klamm.super.listeners', \
+              'super.users'].all(key, !has(self.authorization) || !(key in self.config))",
+        message: "replaces authorizer.class.name, klamm.super.listeners and super.users; hint: \
+                  remove them from config",
+        holds: Holds::Always(|new| {
+            let keys = ["authorizer.class.name", "klamm.super.listeners", "super.users"];
+            new.authorization.is_none() || !keys.iter().any(|key| new.config.contains_key(*key))
         }),
     },
 ];

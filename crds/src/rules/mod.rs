@@ -10,11 +10,15 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::{Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, Topic, TopicSpec, schema};
+use crate::{
+    Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, Topic, TopicSpec, User, UserSpec,
+    schema,
+};
 
 mod cluster;
 mod consumer_group;
 mod topic;
+mod user;
 
 pub use cluster::{BUCKET_SETTINGS, OWNED_SETTINGS};
 
@@ -110,6 +114,18 @@ impl Declared for Topic {
     }
 }
 
+impl Declared for User {
+    type Spec = UserSpec;
+
+    fn declared(&self) -> &UserSpec {
+        &self.spec
+    }
+
+    fn rules() -> &'static [Rule<UserSpec>] {
+        user::RULES
+    }
+}
+
 impl Declared for ConsumerGroup {
     type Spec = ConsumerGroupSpec;
 
@@ -160,6 +176,11 @@ pub(crate) fn topic_spec(schema: &mut Schema) {
 /// Puts the ConsumerGroup's rules into its schema.
 pub(crate) fn consumer_group_spec(schema: &mut Schema) {
     insert(schema, consumer_group::RULES);
+}
+
+/// Puts the User's rules into its schema.
+pub(crate) fn user_spec(schema: &mut Schema) {
+    insert(schema, user::RULES);
 }
 
 fn insert<S>(schema: &mut Schema, rules: &[Rule<S>]) {

@@ -90,7 +90,11 @@ func reach(ctx context.Context, network, address string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
 	dialer := net.Dialer{Timeout: dial}
-	return dialer.DialContext(ctx, network, net.JoinHostPort(found[0].String(), port))
+	conn, err := dialer.DialContext(ctx, network, net.JoinHostPort(found[0].String(), port))
+	if dir := os.Getenv("TLS_DIR"); err == nil && dir != "" {
+		return secure(conn, host, dir), nil
+	}
+	return conn, err
 }
 
 func open(brokers string, options ...kgo.Opt) *kgo.Client {

@@ -1,10 +1,12 @@
 //! A scenario's own namespace, and what a person does in it.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 use super::api::Api;
@@ -170,13 +172,36 @@ impl<'a> Stage<'a> {
     /// When there is none.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         let (group, plural) = match kind.strip_suffix(".klamm.io") {
-            Some(ours @ ("cluster" | "topic" | "consumergroup")) => {
+            Some(ours @ ("cluster" | "topic" | "consumergroup" | "user")) => {
                 ("apis/klamm.io/v1alpha1", ours)
             }
-            None if kind == "pod" => ("api/v1", kind),
+            None if kind == "pod" || kind == "secret" => ("api/v1", kind),
             _ => return self.site.json(&["-n", &self.namespace, "get", kind, name]),
         };
         self.api.get(&format!("/{group}/namespaces/{}/{plural}s/{name}", self.namespace))
+    }
+
+    /// The decoded values of a Secret.
+    pub fn secret(&self, name: &str) -> Result<BTreeMap<String, String>> {
+        let data: BTreeMap<String, String> =
+            serde_json::from_value(self.get("secret", name)?["data"].take())?;
+        data.into_iter()
+            .map(|(key, value)| Ok((key, String::from_utf8(BASE64_STANDARD.decode(value)?)?)))
+            .collect()
+    }
+
+    /// Merges `spec` into the spec of a resource.
+    pub fn patch(&self, kind: &str, name: &str, spec: &Value) -> Result<()> {
+        let patch = serde_json::json!({ "spec": spec }).to_string();
+        self.kubectl(&["patch", kind, name, "--type=merge", "-p", &patch]).map(drop)
+    }
+
+    /// Waits until a condition, as `STATUS REASON MESSAGE`, contains `text`.
+    pub fn until_condition(&self, kind: &str, name: &str, type_: &str, text: &str) -> Result<()> {
+        let current = || self.whole_condition(kind, name, type_);
+        let what = format!("{type_} of {name} has {text:?}");
+        until(&what, Duration::from_secs(180), || Ok(current()?.contains(text).then_some(())))
+            .with_context(|| format!("it is {:?}", current()))
     }
 
     /// The pods of a Cluster, by name.

@@ -75,7 +75,15 @@ impl Witness {
     /// # Errors
     /// When a client cannot be started.
     pub fn begin(stage: &Stage<'_>) -> Result<Self> {
-        let mut court = Court::convene(historian(stage, TOPIC)?, RATE, true)?;
+        Self::with(historian(stage, TOPIC)?)
+    }
+
+    /// Starts these clients.
+    ///
+    /// # Errors
+    /// A client cannot be started.
+    pub fn with(historian: Historian) -> Result<Self> {
+        let mut court = Court::convene(historian, RATE, true)?;
         let is_over = Arc::new(AtomicBool::new(false));
         let longest_pause_ms = Arc::new(AtomicU64::new(0));
         let (told, longest) = (Arc::clone(&is_over), Arc::clone(&longest_pause_ms));

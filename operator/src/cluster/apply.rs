@@ -169,12 +169,18 @@ fn told(verdict: &RestartVerdict, is_asked: impl Fn(&HarmFacts) -> bool) -> Opti
 
 impl From<PlatformError> for Failed {
     fn from(error: PlatformError) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+impl From<PlatformError> for Refused {
+    fn from(error: PlatformError) -> Self {
         let reason = match error {
             PlatformError::Forbidden(_) => ClusterReason::Forbidden,
             PlatformError::Invalid(_) => ClusterReason::InvalidSpec,
             PlatformError::Failed(_) => ClusterReason::BrokerDown,
         };
-        Self::Refused(Refused { reason, message: error.to_string() })
+        Self { reason, message: error.to_string() }
     }
 }
 

@@ -257,6 +257,11 @@ fn set_conditions(
         | R::OutOfMemory
         | R::ForcedDelete
         | R::AcceptedRisk
+        | R::Secured
+        | R::Unauthenticated
+        | R::AuthorizationDisabled
+        | R::Securing
+        | R::DriftCorrected
         | R::BucketAnswers
         | R::BucketFails => (true, false, false),
         // All that was there is there meanwhile.

@@ -14,6 +14,7 @@ use crds::{Cluster, Key, Resource};
 
 use crate::kafka::{Admin, AdminError};
 use crate::reconcile::Next;
+use crate::security::SecurityPlatform;
 
 pub mod kubernetes;
 mod resources;
@@ -29,6 +30,11 @@ pub type Working<'a, T> = Pin<Box<dyn Future<Output = Result<T, PlatformError>> 
 pub trait Platform {
     /// How far this place can go.
     fn limits(&self) -> Limits;
+
+    /// Secrets and certificates, if the platform has them.
+    fn security(&self) -> Option<&dyn SecurityPlatform> {
+        None
+    }
 
     /// All resources, as they are declared now, with the status that was written last. Those being
     /// deleted carry a `deletionTimestamp`. A resource that is not listed is left alone: what vanished

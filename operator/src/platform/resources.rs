@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crds::{Cluster, Key, Kind, Resource, Topic};
+use crds::{Cluster, Key, Kind, Resource, Topic, User};
 
 use crate::cluster::cluster_key;
 
@@ -48,7 +48,9 @@ impl Resources {
     pub fn cluster(&self, key: &Key) -> Option<&Cluster> {
         match self.all.get(key).map(Rc::as_ref) {
             Some(Resource::Cluster(cluster)) => Some(cluster),
-            Some(Resource::Topic(_) | Resource::ConsumerGroup(_)) | None => None,
+            Some(Resource::Topic(_) | Resource::ConsumerGroup(_) | Resource::User(_)) | None => {
+                None
+            }
         }
     }
 
@@ -68,12 +70,23 @@ impl Resources {
         keys.filter_map(|key| Some((key, self.all.get(key)?)))
     }
 
+    /// The Users of a Cluster.
+    pub fn users(&self, cluster: &Key) -> impl Iterator<Item = &User> {
+        let first = Key { kind: Kind::User, namespace: String::new(), name: String::new() };
+        let keys =
+            self.by_cluster.get(cluster).map(|keys| keys.range(first..)).into_iter().flatten();
+        keys.filter_map(|key| match self.all.get(key)?.as_ref() {
+            Resource::User(user) => Some(user.as_ref()),
+            Resource::Cluster(_) | Resource::Topic(_) | Resource::ConsumerGroup(_) => None,
+        })
+    }
+
     /// The Topics that want this topic of this Cluster.
     pub fn wanting(&self, cluster: &Key, topic: &str) -> impl Iterator<Item = &Topic> {
         let keys = self.by_topic.get(&(cluster.clone(), topic.to_owned())).into_iter().flatten();
         keys.filter_map(|key| match self.all.get(key)?.as_ref() {
             Resource::Topic(topic) => Some(topic.as_ref()),
-            Resource::Cluster(_) | Resource::ConsumerGroup(_) => None,
+            Resource::Cluster(_) | Resource::ConsumerGroup(_) | Resource::User(_) => None,
         })
     }
 }
@@ -91,6 +104,7 @@ pub(crate) fn cluster_of(resource: &Resource) -> Key {
     match resource {
         Resource::Cluster(cluster) => crds::resource::key(Kind::Cluster, &cluster.metadata),
         Resource::Topic(topic) => cluster_key(&topic.spec.cluster_ref, &topic.metadata),
+        Resource::User(user) => cluster_key(&user.spec.cluster_ref, &user.metadata),
         Resource::ConsumerGroup(group) => cluster_key(&group.spec.cluster_ref, &group.metadata),
     }
 }

@@ -7,18 +7,27 @@ use super::status::{emit_events, write_status};
 use super::{Next, Reconciled};
 use crate::cluster;
 use crate::now::Now;
-use crate::platform::{Platform, Running};
+use crate::platform::{Platform, PlatformError, Resources, Running};
+use crate::security;
 
 pub(super) async fn reconcile(
     platform: &dyn Platform,
     cluster: &Cluster,
+    all: &Resources,
     state: &mut ResourceState,
     now: Now,
 ) -> Reconciled {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+    let secured = match platform.security() {
+        Some(platform) => {
+            let users: Vec<_> = all.users(&key).collect();
+            Box::pin(security::reconcile(platform, cluster, &users, now.wall_ms)).await
+        }
+        None => security::Outcome::default(),
+    };
     let mut seen = cluster::observe(cluster, platform).await;
-    let plan = cluster::plan(cluster, &seen, now);
-    let outcome = cluster::apply(cluster, &plan, platform).await;
+    let mut plan = cluster::plan(cluster, &seen, now);
+    let mut outcome = cluster::apply(cluster, &plan, platform).await;
     if outcome.done.contains(&cluster::Step::Release) {
         return Reconciled {
             next: Next::Settled,
@@ -30,13 +39,22 @@ pub(super) async fn reconcile(
     if !outcome.done.is_empty() {
         seen = cluster::observe(cluster, platform).await;
     }
-    let status = cluster::status(cluster, &seen, &plan, &outcome, now);
+    // A change to security must not make a missing broker look like a rolling restart.
+    if seen.running.as_ref().is_some_and(|it| it.nodes.iter().all(|node| node.is_ready)) {
+        plan.progress = plan.progress.or_else(|| secured.progress.first().cloned());
+    }
+    let lasting = secured.error.clone().filter(|it| !matches!(it, PlatformError::Failed(_)));
+    outcome.failure = outcome.failure.or(lasting.map(Into::into));
+    let mut status = cluster::status(cluster, &seen, &plan, &outcome, now);
+    security::update_status(&mut status, cluster, &secured, now);
     let is_ready = |it: &Running| status.ready_replicas >= it.awaited() && it.count > 0;
     let ready = seen.running.as_ref().is_some_and(is_ready);
     let is_told = cluster.status.as_ref() == Some(&status);
     // Pods may wait for a machine for days, and the platform tells when they have one.
     let is_nobody_there = is_told && outcome.done.is_empty() && platform.admin(&key).is_err();
-    let next = if outcome.failure.is_some() || is_nobody_there {
+    let next = if secured.has_written {
+        Next::Soon
+    } else if outcome.failure.is_some() || secured.error.is_some() || is_nobody_there {
         Next::Retry
     } else if (ready && plan.progress.is_none()) || cluster.spec.paused {
         Next::Settled

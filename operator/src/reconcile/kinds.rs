@@ -23,6 +23,7 @@ pub(super) struct ResourceState {
     pub(super) written: Option<Duration>,
     /// When a ConsumerGroup's offsets last advanced.
     pub(super) progress: Option<Progress>,
+    pub(super) user: Option<Box<super::user::UserState>>,
 }
 
 /// The changes that a cluster's brokers last reported.
@@ -40,7 +41,7 @@ impl Changes {
     pub(super) fn may_affect(&self, resource: &Resource) -> bool {
         match resource {
             Resource::Topic(topic) => self.topics.is_about(topic),
-            Resource::Cluster(_) | Resource::ConsumerGroup(_) => true,
+            Resource::Cluster(_) | Resource::ConsumerGroup(_) | Resource::User(_) => true,
         }
     }
 }
@@ -74,12 +75,18 @@ pub(super) async fn reconcile(
         tracing::warn!(resource = %resource.key(), %error, "cannot update the finalizer");
         return Reconciled::RETRY;
     }
+    let parent = seen;
     let seen = || match cluster::not_allowed(resource, all) {
         Some(why) => (ClusterSeen::NotAllowed(why), None),
         None => seen.cloned().unwrap_or((ClusterSeen::NotFound, None)),
     };
     match resource {
-        Resource::Cluster(it) => super::cluster::reconcile(platform, it, state, now).await,
+        Resource::Cluster(it) => {
+            Box::pin(super::cluster::reconcile(platform, it, all, state, now)).await
+        }
+        Resource::User(it) => {
+            Box::pin(super::user::reconcile(platform, it, all, parent, state, now)).await
+        }
         Resource::Topic(it) => super::topic::reconcile(platform, it, all, seen(), state, now).await,
         Resource::ConsumerGroup(it) => {
             super::consumer_group::reconcile(platform, it, seen(), state, now).await

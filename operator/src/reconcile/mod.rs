@@ -16,6 +16,7 @@ mod consumer_group;
 mod kinds;
 mod status;
 mod topic;
+mod user;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

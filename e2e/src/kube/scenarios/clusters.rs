@@ -17,8 +17,6 @@ use crate::order::Order;
 const ORDERS: u64 = 120;
 /// How long a client may take for them.
 const CLIENT: Duration = Duration::from_secs(45);
-/// Where brokers answer those who operate them.
-const INTERNAL_PORT: u16 = 9090;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -86,8 +84,7 @@ fn three(stage: &mut Stage<'_>) -> Result<()> {
         "it took {took:?}"
     );
     stage.until_ready("topic.klamm.io", "orders", "True", Duration::from_secs(10))?;
-    let internal = stage.addresses("demo", INTERNAL_PORT)?;
-    let shown = run(stage.klamm()?.args(["cluster", "brokers", "-b", &internal, "-o", "json"]))?;
+    let shown = super::klamm_inside(stage, &["cluster", "brokers", "-o", "json"])?;
     let brokers: Vec<serde_json::Value> =
         serde_json::from_str(&shown).context("klamm cluster brokers")?;
     let voters = brokers.iter().filter(|it| it["voter"] == true && it["state"] == "up").count();

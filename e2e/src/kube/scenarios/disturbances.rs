@@ -242,10 +242,7 @@ struct Look {
 fn look(stage: &Stage<'_>, before: &[(String, String)]) -> Result<Look> {
     let pods = stage.pods("demo")?;
     ensure!(pods.iter().filter(|pod| is_ready(pod)).count() >= 2, "two are away: {pods:?}");
-    let hosts =
-        pods.iter().filter_map(|it| Some(format!("{}:9090", it["status"]["podIP"].as_str()?)));
-    let hosts = hosts.collect::<Vec<_>>().join(",");
-    let said = run(stage.klamm()?.args(["cluster", "lease", "-o", "json", "-b", &hosts]))?;
+    let said = super::klamm_inside(stage, &["cluster", "lease", "-o", "json"])?;
     let lease: Value = serde_json::from_str(&said).with_context(|| said.clone())?;
     let uids = uids(&pods);
     let new = uids.iter().filter(|pod| !before.contains(pod)).count();

@@ -35,7 +35,7 @@ fn manifests(stage: &mut Stage<'_>) -> Result<()> {
         site.kubectl(&["apply", "-f", &folder])?;
     }
     site.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &folder])?;
-    for kind in ["clusters", "topics", "consumergroups"] {
+    for kind in ["clusters", "topics", "consumergroups", "users"] {
         let crd = format!("crd/{kind}.klamm.io");
         site.kubectl(&["wait", "--for=condition=Established", &crd, "--timeout=20s"])?;
         let explained = site.kubectl(&["explain", &format!("{kind}.spec")])?;
@@ -62,6 +62,22 @@ fn charts(stage: &mut Stage<'_>) -> Result<()> {
         ["podTargetLabels: [klamm.io/cluster, app.kubernetes.io/instance]", "instance=\"klamm\"}"]
     {
         ensure!(monitored.contains(part), "the loss of one release is not told: no {part}");
+    }
+    let digest = format!("sha256:{}", "0".repeat(64));
+    let values = format!(
+        "crds.enabled=true,podDisruptionBudget.enabled=true,image.digest={digest},\
+         imagePullSecrets[0]=a,imagePullSecrets[1].name=b,extraEnv[0].name=EXTRA"
+    );
+    let rendered = site.helm(&["template", "klamm", &chart, "--set", &values])?;
+    for part in [
+        "name: users.klamm.io",
+        "kind: PodDisruptionBudget",
+        &digest,
+        "\"a,b\"",
+        "- name: b\n",
+        "name: EXTRA",
+    ] {
+        ensure!(rendered.contains(part), "the chart lacks {part}");
     }
     let of_all = lease(site, &[&chart])?;
     let of_some = lease(site, &[&chart, "--set", "watchNamespaces={shop,billing}"])?;

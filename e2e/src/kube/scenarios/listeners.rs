@@ -39,7 +39,6 @@ pub(super) const ALL: &[Scenario] = &[
 
 const KIND: &str = "cluster.klamm.io";
 const READY: Duration = Duration::from_secs(60);
-const INTERNAL_PORT: u16 = 9090;
 
 fn cluster(replicas: u8, more: &str) -> String {
     super::cluster("demo", replicas).replace("spec: {", &format!("spec: {{{more}, "))
@@ -61,8 +60,7 @@ fn node_ports(stage: &mut Stage<'_>) -> Result<()> {
     let took = stage.until_ready(KIND, "demo", "True", READY)?;
     stage.figure("ready_s", took.as_secs_f64());
     clients_come_in(stage)?;
-    let internal = stage.addresses("demo", INTERNAL_PORT)?;
-    let shown = run(stage.klamm()?.args(["cluster", "brokers", "-b", &internal, "-o", "json"]))?;
+    let shown = super::klamm_inside(stage, &["cluster", "brokers", "-o", "json"])?;
     let brokers: Vec<Value> = serde_json::from_str(&shown).context("klamm cluster brokers")?;
     let racks: BTreeSet<&str> = brokers.iter().filter_map(|it| it["rack"].as_str()).collect();
     ensure!(racks.len() == 3, "three brokers in three zones: {shown}");

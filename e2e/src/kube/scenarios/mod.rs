@@ -11,7 +11,9 @@ use crate::cache::run;
 use crate::monitoring::Prometheus;
 use crate::s3::S3Server;
 
+mod admission;
 mod clusters;
+mod customization;
 mod disks;
 mod disturbances;
 mod formation;
@@ -25,6 +27,7 @@ mod operators;
 mod pages;
 mod rolls;
 mod scale;
+mod security;
 mod sizes;
 mod soak;
 mod tiers;
@@ -41,7 +44,7 @@ const WHOLE: Duration = Duration::from_secs(180);
 pub fn prepare(wanted: &[&Scenario]) -> Result<()> {
     let is_any_of =
         |room: &[Scenario]| wanted.iter().any(|it| room.iter().any(|one| one.number == it.number));
-    if is_any_of(upgrades::ALL) {
+    if is_any_of(upgrades::ALL) || is_any_of(&[security::MIGRATION]) {
         upgrades::previous()?;
     }
     if is_any_of(monitoring::ALL) {
@@ -55,7 +58,7 @@ pub fn prepare(wanted: &[&Scenario]) -> Result<()> {
 
 /// All of them.
 pub fn all() -> Vec<&'static Scenario> {
-    let rooms: [&'static [Scenario]; 19] = [
+    let rooms: [&'static [Scenario]; 22] = [
         install::ALL,
         clusters::ALL,
         listeners::ALL,
@@ -75,6 +78,9 @@ pub fn all() -> Vec<&'static Scenario> {
         operations::ALL,
         monitoring::ALL,
         tiers::ALL,
+        security::ALL,
+        admission::ALL,
+        customization::ALL,
     ];
     let mut all: Vec<&Scenario> = rooms.into_iter().flatten().collect();
     all.sort_by_key(|scenario| scenario.number);
@@ -87,6 +93,11 @@ pub(super) fn cluster(name: &str, replicas: u8) -> String {
         "apiVersion: klamm.io/v1alpha1\nkind: Cluster\nmetadata: {{name: {name}}}\nspec: {{replicas: {replicas}, \
          storage: {{size: 1Gi}}, config: {{offsets.topic.num.partitions: \"3\"}}}}\n"
     )
+}
+
+/// The Cluster `demo` with additional fields.
+fn cluster_with(replicas: u8, fields: &str) -> String {
+    cluster("demo", replicas).replace("spec: {", &format!("spec: {{{fields}, "))
 }
 
 /// A Topic of the Cluster `demo`.
@@ -135,7 +146,16 @@ fn klamm(stage: &Stage<'_>, arguments: &[&str]) -> Result<String> {
 /// The same of what only an internal listener answers.
 fn klamm_inside(stage: &Stage<'_>, arguments: &[&str]) -> Result<String> {
     let internal = stage.addresses("demo", 9090)?;
-    run(stage.klamm()?.args(arguments).args(["-b", &internal]))
+    let settings = tempfile::NamedTempFile::new()?;
+    // A Cluster without internal TLS has no such Secret.
+    if let Ok(secret) = stage.secret("demo-broker-tls") {
+        std::fs::write(&settings, &secret["admin.properties"])?;
+    }
+    run(stage
+        .klamm()?
+        .args(arguments)
+        .args(["-b", &internal, "--command-config"])
+        .arg(settings.path()))
 }
 
 #[cfg(test)]

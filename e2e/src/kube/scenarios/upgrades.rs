@@ -52,7 +52,7 @@ pub(super) fn previous() -> Result<PathBuf> {
 }
 
 /// Runs with an operator and brokers of the version before; this one's operator is there afterwards.
-fn after_the_one_before(
+pub(super) fn after_the_one_before(
     stage: &mut Stage<'_>,
     run: fn(&mut Stage<'_>) -> Result<()>,
 ) -> Result<()> {
@@ -75,7 +75,7 @@ fn page() -> Result<[String; 4]> {
 }
 
 /// Installs this version's operator, and gives the image that it offers to the brokers.
-fn upgrade_operator(stage: &Stage<'_>) -> Result<String> {
+pub(super) fn upgrade_operator(stage: &Stage<'_>) -> Result<String> {
     let [operator, ..] = page()?;
     Person::new(stage)?.does(&operator)?;
     until("the brokers' upgrade is offered", SOON, || {

@@ -23,9 +23,12 @@
 //! are, by its id, and whether it was formed (design decision 11).
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use crds::{Cluster, Quantity};
 use serde_json::{Value, json};
+
+use crate::security::BrokerTls;
 
 mod fnv;
 mod nodes;
@@ -68,6 +71,8 @@ pub const POOL_ANNOTATION: &str = "klamm.io/pool";
 pub const ASLEEP_ANNOTATION: &str = "klamm.io/asleep";
 /// What an object was made from, as a hash: one that differs is made anew, also where a field went.
 pub const RENDERED_ANNOTATION: &str = "klamm.io/rendered";
+/// On pods whose internal listener is configured with TLS.
+pub const INTERNAL_TLS_ANNOTATION: &str = "klamm.io/internal-tls";
 /// The environment variable of a pod that holds its node's address.
 const NODE_ADDRESS: &str = "NODE_ADDRESS";
 /// The port among brokers, and of who operates them.
@@ -101,6 +106,8 @@ pub struct Known {
     pub is_openshift: bool,
     /// Whether one or two brokers are to be left, and there were no more before: others only change places with them.
     pub are_few: bool,
+    /// The content of the brokers' Secret, if the Cluster uses one.
+    pub tls: Option<Rc<BrokerTls>>,
 }
 
 /// What Kubernetes shall hold for `cluster`, in the order in which it is written. What needs an address that is not
@@ -159,6 +166,10 @@ struct Of<'a> {
 }
 
 impl Of<'_> {
+    fn has_internal_tls(&self) -> bool {
+        self.known.tls.as_ref().is_some_and(|it| it.has_internal_tls())
+    }
+
     fn cluster_name(&self) -> &str {
         self.cluster.metadata.name.as_deref().unwrap_or_default()
     }

@@ -22,42 +22,47 @@ pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
             }}),
         ));
     }
-    objects.push(of.object(
-        "networking.k8s.io/v1",
-        "NetworkPolicy",
-        of.cluster_name(),
-        connections(of),
-    ));
+    if of.cluster.spec.network_policy.as_ref().is_none_or(|it| it.enabled != Some(false)) {
+        objects.push(of.object(
+            "networking.k8s.io/v1",
+            "NetworkPolicy",
+            of.cluster_name(),
+            connections(of),
+        ));
+    }
     objects
 }
 
-/// Clients reach the listeners, anybody the metrics; what brokers say among themselves, and what operates them, is for
-/// brokers and the operator. `forward` binds the loopback and needs no rule.
+/// Listeners and metrics are open to their peers, or else to all. The internal port is for brokers and the operator.
+/// `forward` binds the loopback interface and needs no rule.
 fn connections(of: &Of<'_>) -> Value {
-    let ports = |ports: Vec<i32>| -> Value {
-        ports.into_iter().map(|port| json!({ "protocol": "TCP", "port": port })).collect()
-    };
-    let clients = listeners(of).iter().map(|it| it.port).chain([i32::from(HTTP_PORT)]).collect();
+    let port = |port: i32| json!({ "protocol": "TCP", "port": port });
+    let operator = json!({
+        "namespaceSelector": { "matchLabels": { NAMESPACE_LABEL: of.known.operator_namespace } },
+        "podSelector": { "matchLabels": {
+            "app.kubernetes.io/name": "klamm",
+            "app.kubernetes.io/component": "operator",
+        }},
+    });
+    let brokers = json!({ "podSelector": { "matchLabels": of.selector() } });
+    let mut metrics = of.cluster.spec.network_policy.clone().unwrap_or_default().metrics_peers;
+    if !metrics.is_empty() {
+        // The operator reads `/security`.
+        metrics.push(operator.clone());
+    }
+    let own =
+        [(i32::from(HTTP_PORT), metrics), (i32::from(INTERNAL_PORT), vec![brokers, operator])];
+    let all = listeners(of).into_iter().map(|it| (it.port, it.network_policy_peers)).chain(own);
+    let (open, limited): (Vec<_>, Vec<_>) = all.partition(|(_, peers)| peers.is_empty());
+    let open: Vec<Value> = open.into_iter().map(|(number, _)| port(number)).collect();
+    // A rule without ports would open all of them.
+    let open = (!open.is_empty()).then(|| json!({ "ports": open }));
+    let limited = limited
+        .into_iter()
+        .map(|(number, peers)| json!({ "ports": [port(number)], "from": peers }));
     json!({ "spec": {
         "podSelector": { "matchLabels": of.selector() },
         "policyTypes": ["Ingress"],
-        "ingress": [
-            { "ports": ports(clients) },
-            {
-                "ports": ports(vec![i32::from(INTERNAL_PORT)]),
-                "from": [
-                    { "podSelector": { "matchLabels": of.selector() } },
-                    {
-                        "namespaceSelector": {
-                            "matchLabels": { NAMESPACE_LABEL: of.known.operator_namespace },
-                        },
-                        "podSelector": { "matchLabels": {
-                            "app.kubernetes.io/name": "klamm",
-                            "app.kubernetes.io/component": "operator",
-                        }},
-                    },
-                ],
-            },
-        ],
+        "ingress": open.into_iter().chain(limited).collect::<Vec<_>>(),
     }})
 }

@@ -63,7 +63,14 @@ fn connection(of: &Of<'_>, listeners: &[Listener]) -> BTreeMap<String, String> {
         data.entry("bootstrap.servers".to_owned()).or_insert_with(|| address.clone());
         data.insert(format!("bootstrap.servers.{}", listener.name), address);
     }
-    data.insert("security.protocol".to_owned(), "PLAINTEXT".to_owned());
+    let first =
+        listeners.iter().find(|it| it.type_ == ListenerType::Internal).or(listeners.first());
+    data.extend(
+        first.map(|it| ("security.protocol".to_owned(), it.security_protocol().to_owned())),
+    );
+    if let Some(tls) = of.known.tls.as_ref().filter(|_| listeners.iter().any(|it| it.tls)) {
+        data.insert("ca.crt".to_owned(), tls.public_bundle.clone());
+    }
     data
 }
 

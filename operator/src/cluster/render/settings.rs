@@ -13,12 +13,19 @@ use super::fnv::Fnv;
 use super::{
     FENCE_ANNOTATION, FENCED, FORWARD_PORT, HTTP_PORT, INTERNAL_PORT, NODE_ADDRESS, Node, Of,
 };
+use crate::security::settings::{Layout, broker_settings};
 
 /// Where a pod's volume is mounted; the data lie one below, beside what a file system puts at its root.
 pub(super) const DATA: &str = "/data";
 /// Where a pod finds the Secret with the keys of the bucket, and who may vouch for it.
 pub(super) const BUCKET_KEYS: &str = "/etc/klamm-bucket/keys";
 pub(super) const BUCKET_CA: &str = "/etc/klamm-bucket/ca";
+/// Where a pod finds its certificates.
+pub(super) const LAYOUT: Layout<'static> = Layout {
+    broker_secret: "/etc/klamm-tls",
+    referenced_secrets: "/etc/klamm-secrets",
+    loopback_listeners: &["FORWARD"],
+};
 /// What clients that come through `kubectl klamm forward` are told: a port on their own machine for each broker.
 pub(super) const FORWARDED_FIRST: i32 = 9092;
 /// Kafka's defaults are for one broker; what nobody says otherwise survives the loss of one of three.
@@ -27,16 +34,7 @@ const REPLICATED: &[(&str, &str)] =
 
 /// The listeners of a Cluster that names none.
 pub(super) fn listeners(of: &Of<'_>) -> Vec<Listener> {
-    match of.cluster.spec.listeners.as_slice() {
-        [] => vec![Listener {
-            name: "client".to_owned(),
-            port: 9092,
-            type_: ListenerType::Internal,
-            advertised_host: None,
-            annotations: BTreeMap::new(),
-        }],
-        declared => declared.to_vec(),
-    }
+    of.cluster.spec.client_listeners()
 }
 
 /// What a pod of the Cluster is called in DNS.
@@ -114,7 +112,7 @@ pub(super) fn files(of: &Of<'_>) -> Value {
     let file = |node: &Node| {
         let mut text = "# Made by Klamm from the Cluster; changes are undone.\n".to_owned();
         for (key, value) in lines(of, node) {
-            let value = value.replace('\\', "\\\\").replace('\n', "\\n");
+            let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
             // Writing to a text does not fail.
             let _ = writeln!(text, "{key}={value}");
         }
@@ -151,12 +149,9 @@ fn common(of: &Of<'_>) -> BTreeMap<String, String> {
         let file = |_| ("klamm.tier.ca.file".to_owned(), format!("{BUCKET_CA}/ca.crt"));
         settings.extend(tiers.ca_config_map.as_ref().map(file));
     }
-    let listeners = listeners(of);
-    let names = listeners.iter().map(|it| it.name.to_uppercase());
-    let map = ["INTERNAL".to_owned(), "FORWARD".to_owned()].into_iter().chain(names);
-    let map: Vec<String> = map.map(|name| format!("{name}:PLAINTEXT")).collect();
+    settings.extend(broker_settings(&of.cluster.spec, of.known.tls.as_deref(), &LAYOUT));
     let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
-    set("listener.security.protocol.map", map.join(","));
+
     set("inter.broker.listener.name", "INTERNAL".to_owned());
     set("klamm.http.listener", format!("0.0.0.0:{HTTP_PORT}"));
     set("log.dirs", format!("{DATA}/klamm"));
@@ -198,6 +193,9 @@ fn lines(of: &Of<'_>, node: &Node) -> BTreeMap<String, String> {
         advertised.push(format!("FORWARD://127.0.0.1:{}", FORWARDED_FIRST + node.id));
     } else {
         set("controller.listener.names", "INTERNAL".to_owned());
+        if of.has_internal_tls() {
+            set("klamm.super.listeners", "INTERNAL".to_owned());
+        }
     }
     set("listeners", bound.join(","));
     set("advertised.listeners", advertised.join(","));

@@ -9,11 +9,13 @@ use crds::cluster::{PoolRoles, Rack};
 use crds::template::Template;
 use serde_json::{Value, json};
 
-use super::settings::{BUCKET_CA, BUCKET_KEYS, DATA, fingerprint, listeners};
+use super::settings::{BUCKET_CA, BUCKET_KEYS, DATA, LAYOUT, fingerprint, listeners};
 use super::{
     ASLEEP_ANNOTATION, CLUSTER_ID_LABEL, DECLARED_IMAGE_ANNOTATION, FORWARD_PORT, HTTP_PORT,
-    INTERNAL_PORT, NODE_ADDRESS, Node, Of, POOL_ANNOTATION, POOL_LABEL, SETTINGS_ANNOTATION, merge,
+    INTERNAL_PORT, INTERNAL_TLS_ANNOTATION, NODE_ADDRESS, Node, Of, POOL_ANNOTATION, POOL_LABEL,
+    SETTINGS_ANNOTATION, merge,
 };
+use crate::security::{self, settings::referenced_secrets};
 
 /// The user of the image, which is nobody's on any node.
 const USER: i64 = 65_532;
@@ -98,6 +100,9 @@ fn pod(of: &Of<'_>, template: &Template, selector: &Value, roles: PoolRoles) -> 
     merge(&mut labels, selector.clone());
     let mut annotations = json!(template.annotations);
     merge(&mut annotations, json!({ SETTINGS_ANNOTATION: fingerprint(of) }));
+    if of.has_internal_tls() {
+        annotations[INTERNAL_TLS_ANNOTATION] = json!("true");
+    }
     let mut spec = json!({
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
@@ -150,7 +155,7 @@ fn security(of: &Of<'_>) -> Value {
 }
 
 /// The files of a pod besides its data: its settings, and what it needs to know of the bucket.
-fn files(of: &Of<'_>) -> Vec<(&'static str, &'static str, Value)> {
+fn files(of: &Of<'_>) -> Vec<(String, String, Value)> {
     let settings = json!({ "configMap": { "name": of.name("brokers") } });
     let mut files = vec![("settings", SETTINGS, settings)];
     if let Some(tiers) = &of.cluster.spec.tiered_storage {
@@ -162,11 +167,31 @@ fn files(of: &Of<'_>) -> Vec<(&'static str, &'static str, Value)> {
         let ca = ca.map(|name| json!({ "configMap": { "name": name, "optional": true } }));
         files.extend(ca.map(|it| ("bucket-ca", BUCKET_CA, it)));
     }
+    let secret = |name: &str| json!({ "secret": { "secretName": name } });
+    if of.has_internal_tls() || of.cluster.spec.has_secured_listener() {
+        files.push((
+            "klamm-tls",
+            LAYOUT.broker_secret,
+            secret(&security::broker_secret_name(of.cluster_name())),
+        ));
+    }
+    let referenced =
+        referenced_secrets(&of.cluster.spec).into_keys().enumerate().map(|(index, name)| {
+            (
+                format!("klamm-secret-{index}"),
+                format!("{}/{name}", LAYOUT.referenced_secrets),
+                secret(name),
+            )
+        });
     files
+        .into_iter()
+        .map(|(name, path, source)| (name.to_owned(), path.to_owned(), source))
+        .chain(referenced)
+        .collect()
 }
 
 fn volumes(of: &Of<'_>) -> Value {
-    let volume = |(name, _, mut source): (&str, &str, Value)| {
+    let volume = |(name, _, mut source): (String, String, Value)| {
         source["name"] = json!(name);
         source
     };

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::cluster::VolumePolicy;
-use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Topic};
+use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Topic, User};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -21,6 +21,7 @@ pub(super) enum Watched {
     Cluster,
     Topic,
     ConsumerGroup,
+    User,
     StatefulSet,
     Pod,
     Claim,
@@ -32,7 +33,7 @@ pub(super) enum Watched {
 
 impl Watched {
     /// All of them, in the order in which they are first listed.
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::StatefulSet,
         Self::Pod,
         Self::Claim,
@@ -43,6 +44,7 @@ impl Watched {
         Self::Cluster,
         Self::Topic,
         Self::ConsumerGroup,
+        Self::User,
     ];
 
     /// Group, version, kind and plural.
@@ -50,6 +52,7 @@ impl Watched {
         match self {
             Self::Cluster => (crds::GROUP, crds::VERSION, "Cluster", "clusters"),
             Self::Topic => (crds::GROUP, crds::VERSION, "Topic", "topics"),
+            Self::User => (crds::GROUP, crds::VERSION, "User", "users"),
             Self::ConsumerGroup => (crds::GROUP, crds::VERSION, "ConsumerGroup", "consumergroups"),
             Self::StatefulSet => ("apps", "v1", "StatefulSet", "statefulsets"),
             Self::Pod => ("", "v1", "Pod", "pods"),
@@ -66,6 +69,7 @@ impl Watched {
         match self {
             Self::Cluster => Some(Kind::Cluster),
             Self::Topic => Some(Kind::Topic),
+            Self::User => Some(Kind::User),
             Self::ConsumerGroup => Some(Kind::ConsumerGroup),
             Self::StatefulSet
             | Self::Pod
@@ -203,6 +207,8 @@ impl Cache {
                     others.map(|it| crds::resource::key(kind, &it.metadata)).collect()
                 }
                 Resource::ConsumerGroup(_) => Vec::new(),
+                // The Cluster passes its revoked certificates on to the brokers.
+                Resource::User(_) => vec![cluster.clone()],
             };
             return Wakes::Some { cluster, keys };
         }
@@ -269,7 +275,9 @@ impl Cache {
             let version = live["metadata"]["resourceVersion"].clone();
             self.answers.get(&place) == Some(&answer(wanted, version))
         };
-        subset::holds(wanted, &live) || is_answer()
+        // An added field changes what a NetworkPolicy means.
+        let is_edited = place.0 == Watched::Policy && wanted["spec"] != live["spec"];
+        (subset::holds(wanted, &live) && !is_edited) || is_answer()
     }
 
     /// The objects of this kind that belong to a Cluster, by name.
@@ -379,6 +387,7 @@ fn read(kind: Kind, object: Value) -> Result<Resource, String> {
     Ok(match kind {
         Kind::Cluster => Resource::Cluster(typed::<Cluster>(object)?),
         Kind::Topic => Resource::Topic(typed::<Topic>(object)?),
+        Kind::User => Resource::User(typed::<User>(object)?),
         Kind::ConsumerGroup => Resource::ConsumerGroup(typed::<ConsumerGroup>(object)?),
     })
 }

@@ -1,6 +1,6 @@
 //! Whether an operator does its work: what `helm test` asks, with the operator's own rights.
 
-use crds::{Cluster, ConsumerGroup, Topic};
+use crds::{Cluster, ConsumerGroup, Topic, User};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ListParams};
 use kube::core::NamespaceResourceScope;
@@ -28,6 +28,7 @@ async fn ask(world: &World, options: &Options) -> Result<String, String> {
         let namespace = namespace.as_deref();
         is_served::<Cluster>(&client, namespace).await?;
         is_served::<Topic>(&client, namespace).await?;
+        is_served::<User>(&client, namespace).await?;
         is_served::<ConsumerGroup>(&client, namespace).await?;
     }
     let leases: Api<Lease> = Api::namespaced(client, &options.namespace);

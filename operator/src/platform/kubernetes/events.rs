@@ -65,6 +65,7 @@ impl Events {
             let reference = match about.as_ref() {
                 Resource::Cluster(it) => it.object_ref(&()),
                 Resource::Topic(it) => it.object_ref(&()),
+                Resource::User(it) => it.object_ref(&()),
                 Resource::ConsumerGroup(it) => it.object_ref(&()),
             };
             let sent = Kubernetes {

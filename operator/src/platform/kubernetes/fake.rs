@@ -224,6 +224,14 @@ fn decide(
         (&Method::PATCH, Some(of)) => held.apply_status(of, &body["status"])?,
         (&Method::PATCH, None) if is_apply => held.apply(path.to_owned(), body),
         (&Method::PATCH, None) => held.merge(path, body)?,
+        (&Method::POST, None) => {
+            let path = format!("{path}/{}", body["metadata"]["name"].as_str().unwrap_or_default());
+            if held.objects.contains_key(&path) {
+                return Err((StatusCode::CONFLICT, "it already exists"));
+            }
+            held.writes.push(format!("POST {path}"));
+            return Ok(held.store(path, body));
+        }
         (&Method::DELETE, _) => held.objects.remove(path).ok_or_else(missing)?,
         (_, _) => return Err((StatusCode::METHOD_NOT_ALLOWED, "nobody asks this")),
     };

@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::{ClusterOptions, admin};
 use crds::cluster::{ClusterReason, VolumePolicy};
 use crds::{Cluster, Key, Kind, Resource};
 use world::World;
@@ -37,6 +36,7 @@ use crate::cluster::render::{self, Known};
 use crate::kafka::{Admin, AdminError};
 use crate::now::Now;
 use crate::reconcile::Next;
+use crate::security::SecurityPlatform;
 
 mod cache;
 mod check;
@@ -52,6 +52,7 @@ mod pods;
 mod release;
 mod requests;
 mod run;
+mod security;
 mod subset;
 #[cfg(test)]
 mod tests;
@@ -92,7 +93,8 @@ pub(crate) struct Kubernetes {
     cache: RefCell<Cache>,
     writer: Writer,
     events: Events,
-    admins: RefCell<BTreeMap<Key, Way>>,
+    admins: RefCell<BTreeMap<Key, security::Connection>>,
+    security: security::Security,
     /// The volume claims that may not have the size that was asked for last, by uid, and until when they are not asked again.
     cannot_grow: RefCell<BTreeMap<String, (String, Duration)>>,
     /// What has happened, for the metrics.
@@ -103,9 +105,6 @@ pub(crate) struct Kubernetes {
     is_openshift: Cell<bool>,
 }
 
-/// The way to a Cluster's brokers, with the addresses by which it begins.
-type Way = (Vec<String>, Rc<admin::Admin>);
-
 impl Kubernetes {
     /// What rendering needs to know of `cluster`.
     fn known(&self, cluster: &Cluster) -> Known {
@@ -115,6 +114,9 @@ impl Kubernetes {
         known.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
         known.operator_namespace.clone_from(&self.namespace);
         known.is_openshift = self.is_openshift.get();
+        let active = self.security.active(cluster);
+        known.tls = active.tls;
+        known.obstacle = known.obstacle.or(active.blocked);
         known
     }
 
@@ -153,6 +155,11 @@ impl Kubernetes {
                 self.writer.ask_for_restart(&pod).await?;
             }
             let version = self.writer.apply(object, live.as_deref()).await?;
+            if let Some(warning) =
+                live.and_then(|live| drift_warning(object, &live, version.as_deref()))
+            {
+                self.emit(warning);
+            }
             self.cache.borrow_mut().was_applied(object, version);
         }
         let claims = volumes::unmarked_claims(cluster, &self.cache.borrow());
@@ -267,6 +274,26 @@ fn pod_of(cluster: &Cluster, node: &RunningNode) -> serde_json::Value {
     })
 }
 
+/// A warning if applying `wanted`, which resulted in `version`, reverted a manual edit of the NetworkPolicy.
+fn drift_warning(
+    wanted: &serde_json::Value,
+    live: &serde_json::Value,
+    version: Option<&str>,
+) -> Option<Event> {
+    let hash =
+        |it: &serde_json::Value| it["metadata"]["annotations"][render::RENDERED_ANNOTATION].clone();
+    let was_edited = wanted["kind"] == "NetworkPolicy"
+        && hash(wanted) == hash(live)
+        && live["metadata"]["resourceVersion"].as_str() != version;
+    let hint = "use networkPolicyPeers in a listener, or spec.networkPolicy";
+    Some(Event {
+        about: cache::cluster_of_object(wanted).filter(|_| was_edited)?,
+        is_warning: true,
+        reason: ClusterReason::DriftCorrected.as_str().to_owned(),
+        message: format!("reverted a manual change to {}; hint: {hint}", write::named(wanted)),
+    })
+}
+
 /// Which addresses outside are not known yet.
 fn awaited(rendered: &render::Rendered) -> Option<String> {
     let names = rendered.missing.join(", ");
@@ -373,29 +400,11 @@ impl Platform for Kubernetes {
     }
 
     fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError> {
-        let addresses = pods::addresses(cluster, &self.cache.borrow());
-        if addresses.is_empty() {
-            return Err(AdminError::Unreachable("no broker's pod has an address yet".to_owned()));
-        }
-        let mut admins = self.admins.borrow_mut();
-        if let Some((known, admin)) = admins.get(cluster)
-            && *known == addresses
-        {
-            return Ok(admin.clone());
-        }
-        let options = ClusterOptions {
-            bootstrap: addresses.clone(),
-            client_id: "klamm-operator".to_owned(),
-            request_timeout: REQUEST_TIMEOUT,
-            retry_for: RETRY_FOR,
-            only_bootstrap: false,
-            security: client::ClientSecurity::default(),
-        };
-        let brokers = client::Cluster::new(self.world.clone(), options);
-        let admin = admin::Admin::new(brokers.observed_by(self.counts.of_brokers()));
-        let admin = Rc::new(admin);
-        admins.insert(cluster.clone(), (addresses, admin.clone()));
-        Ok(admin)
+        Ok(Rc::new(self.admin_client(cluster)?))
+    }
+
+    fn security(&self) -> Option<&dyn SecurityPlatform> {
+        Some(self)
     }
 
     fn hold<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()> {
@@ -475,6 +484,7 @@ fn has_finalizer(resource: &Resource) -> bool {
 fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
+        Resource::User(_) => true,
         Resource::Topic(it) => it.spec.deletion_policy == crds::topic::TopicDeletionPolicy::Delete,
         Resource::ConsumerGroup(it) => {
             it.spec.deletion_policy == crds::consumer_group::GroupDeletionPolicy::DeleteGroup

@@ -71,7 +71,7 @@ pub(super) fn known(cluster: &Cluster, cache: &Cache) -> Known {
 }
 
 /// Whether there is neither a StatefulSet nor a pod that stays.
-fn nothing_runs(cluster: &Key, cache: &Cache) -> bool {
+pub(super) fn nothing_runs(cluster: &Key, cache: &Cache) -> bool {
     let stays = |pod: &Rc<Value>| pod["metadata"]["deletionTimestamp"].is_null();
     cache.of_cluster(Watched::StatefulSet, cluster).is_empty()
         && !cache.of_cluster(Watched::Pod, cluster).iter().any(stays)
@@ -92,7 +92,7 @@ pub(super) fn image(cluster: &Cluster, cache: &Cache) -> Option<String> {
 }
 
 /// The broker's of these containers, or of what is said of them: others may have put theirs beside it.
-fn broker_of(containers: &Value) -> &Value {
+pub(super) fn broker_of(containers: &Value) -> &Value {
     let mut all = containers.as_array().into_iter().flatten();
     all.find(|it| it["name"] == "broker").unwrap_or(&Value::Null)
 }
@@ -543,6 +543,6 @@ pub(super) fn addresses(cluster: &Key, cache: &Cache) -> Vec<String> {
 }
 
 /// An address as it stands before a port.
-fn bracketed(host: &str) -> String {
+pub(super) fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }

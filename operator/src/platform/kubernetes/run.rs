@@ -99,6 +99,7 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         writer: Writer::new(client.clone(), Rc::new(move || holds.holds())),
         events: Events::new(client.clone(), &options.identity),
         admins: RefCell::default(),
+        security: super::security::Security::default(),
         cannot_grow: RefCell::default(),
         counts: Counts::default(),
         image: options.image.clone(),
@@ -235,6 +236,9 @@ async fn attend(
     let mut reconciler = Reconciler::of_cluster(platform, cluster.clone());
     let mut is_first = true;
     loop {
+        if !tenure.holds() {
+            kubernetes.security.reset();
+        }
         if !tenure.holds() || !is_known() {
             // Whoever leads next begins with a look at everything.
             is_first = true;

@@ -20,6 +20,7 @@ use crate::platform::Platform;
 
 mod metrics;
 mod pods;
+mod security;
 mod volumes;
 mod writes;
 
@@ -42,6 +43,7 @@ impl Bench {
             writer: Writer::new(server.client(), Rc::new(move || may_write.get())),
             events: Events::new(server.client(), "operator-0"),
             admins: RefCell::default(),
+            security: super::security::Security::default(),
             cannot_grow: RefCell::default(),
             counts: Counts::default(),
             image: image.to_owned(),

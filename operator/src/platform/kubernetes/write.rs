@@ -8,7 +8,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Topic};
+use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Topic, User};
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use serde::Serialize;
@@ -21,7 +21,7 @@ use super::watch::resource;
 use super::{FINALIZER, PlatformError, SIDE_BY_SIDE, render};
 
 /// Who wrote a field, by Kubernetes' books.
-const MANAGER: &str = "klamm";
+pub(super) const MANAGER: &str = "klamm";
 /// The same of statuses.
 const STATUS_MANAGER: &str = "klamm-status";
 /// How many requests may be under way, of all Clusters together. The API server puts all of one account in one queue, so the
@@ -72,8 +72,16 @@ impl Writer {
 
     /// Has the operator end a broker's pod, once it can be missed.
     pub(super) async fn ask_for_restart(&self, pod: &Value) -> Result<(), PlatformError> {
-        let asked = json!({ render::RESTART_ANNOTATION: "asked" });
-        self.merge(pod, json!({ "metadata": { "annotations": asked } })).await
+        self.annotate(pod, render::RESTART_ANNOTATION, "asked").await
+    }
+
+    pub(super) async fn annotate(
+        &self,
+        object: &Value,
+        key: &str,
+        value: &str,
+    ) -> Result<(), PlatformError> {
+        self.merge(object, json!({ "metadata": { "annotations": { key: value } } })).await
     }
 
     /// Says something on a volume claim, by a label.
@@ -149,6 +157,10 @@ impl Writer {
                 let written = self.patch_status::<Cluster>(&key, &it.status).await?;
                 Ok(Resource::Cluster(Box::new(written)))
             }
+            Resource::User(it) => {
+                let written = self.patch_status::<User>(&key, &it.status).await?;
+                Ok(Resource::User(Box::new(written)))
+            }
             Resource::Topic(it) => {
                 let written = self.patch_status::<Topic>(&key, &it.status).await?;
                 Ok(Resource::Topic(Box::new(written)))
@@ -209,6 +221,7 @@ impl Writer {
         let watched = match key.kind {
             Kind::Cluster => Watched::Cluster,
             Kind::Topic => Watched::Topic,
+            Kind::User => Watched::User,
             Kind::ConsumerGroup => Watched::ConsumerGroup,
         };
         let api: Api<DynamicObject> =
@@ -223,12 +236,12 @@ impl Writer {
     }
 
     /// Waits until one more request may be under way.
-    async fn turn(&self) -> SemaphorePermit<'_> {
+    pub(super) async fn turn(&self) -> SemaphorePermit<'_> {
         self.turns.acquire().await.expect("nobody closes it")
     }
 
     /// The same of a write. The lease is looked at afterwards: it may have ended meanwhile.
-    async fn turn_to_write(&self) -> Result<SemaphorePermit<'_>, PlatformError> {
+    pub(super) async fn turn_to_write(&self) -> Result<SemaphorePermit<'_>, PlatformError> {
         let turn = self.turn().await;
         match (self.may_write)() {
             true => Ok(turn),
@@ -292,7 +305,7 @@ pub(super) fn named(object: &Value) -> String {
 }
 
 /// What a person reads of an error of the API server's.
-fn told(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
+pub(super) fn told(kind: &str, name: &str, error: &kube::Error) -> PlatformError {
     match error {
         kube::Error::Api(status) if status.code == 403 => PlatformError::Forbidden(format!(
             "{kind} {name}: {}; hint: check the operator's RBAC permissions and the namespace's \

@@ -13,6 +13,7 @@ use crds::cluster::ListenerStatus;
 use crds::{Cluster as Declared, Key, Kind, Resource};
 use operator::kafka::leaving as leaving_brokers;
 use operator::platform::{BrokerFailure, Event, Limits, PlatformError, Running, Working};
+use operator::security::{Active, SecurityPlatform};
 use operator::{Admin, AdminError, Now, Platform};
 use serde_json::json;
 use world::World;
@@ -20,10 +21,13 @@ use world::tasks::{Pool, blocking};
 
 use super::resources::Resources;
 use super::seat::{Here, Seat};
+use super::secrets::SecretFiles;
 use super::settings::{Brokers, CommandLine};
 use super::{UpArgs, data_dir_of, deletions, settings, shrink};
 use crate::failure::Failure;
 use crate::status_file::{self, StatusFile};
+
+mod security;
 
 /// The cluster without files.
 const DEFAULT_CLUSTER: &str = "local";
@@ -49,6 +53,13 @@ pub(super) struct Laptop {
     /// Settings of the command line, above those of the files.
     command_line: CommandLine,
     state: RefCell<State>,
+    /// The Cluster that was declared at the start.
+    cluster: Key,
+    secrets: SecretFiles,
+    active: RefCell<Active>,
+    ledger_lock: tokio::sync::Mutex<()>,
+    /// Makes comparing and writing a Secret atomic.
+    write_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -73,7 +84,7 @@ struct Local {
     /// Those that are too many, and give away what they hold.
     leaving: BTreeSet<i32>,
     failure: Option<BrokerFailure>,
-    bootstrap: String,
+    listeners: Vec<ListenerStatus>,
     client: Option<client::Admin>,
 }
 
@@ -116,12 +127,23 @@ impl Laptop {
                 .hint("add one: kind: Cluster, spec: {replicas: 1, storage: {size: 10Gi}}"));
         };
         let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster.name));
+        let (cluster, secrets) = ((*cluster).clone(), SecretFiles::new(world.disk.clone(), &dir));
         let remembered = status_file::read(&*world.disk, &dir)?.unwrap_or_default();
         let mut resources = Resources::remembered(remembered.resources, remembered.deleted);
         resources.declare(declared, &Now::of(&*world.clock).rfc3339());
         let state = State { resources, ..State::default() };
         let data_dir = args.data_dir.clone();
-        Ok(Self { world, data_dir, command_line, state: RefCell::new(state) })
+        Ok(Self {
+            world,
+            data_dir,
+            command_line,
+            state: RefCell::new(state),
+            cluster,
+            secrets,
+            active: RefCell::default(),
+            ledger_lock: tokio::sync::Mutex::default(),
+            write_lock: tokio::sync::Mutex::default(),
+        })
     }
 
     /// Takes over what files declare now.
@@ -224,7 +246,9 @@ impl Laptop {
             problems,
             events: state.events.iter().cloned().collect(),
             event_count: state.event_count,
-            bootstrap: local.map(|local| local.bootstrap.clone()).unwrap_or_default(),
+            bootstrap: local
+                .and_then(|local| Some(local.listeners.first()?.bootstrap.clone()))
+                .unwrap_or_default(),
             dir: local.map(|local| local.dir.clone()).unwrap_or_default(),
             storage_bytes: local.map_or(0, |local| {
                 local.seats.values().filter_map(Seat::here).map(Here::storage_bytes).sum()
@@ -436,22 +460,20 @@ impl Laptop {
         self.state.borrow_mut().local.as_mut().map(work)
     }
 
-    fn connect(&self, seats: &BTreeMap<i32, Seat>) -> (String, client::Admin) {
-        let addresses = seats.values().filter_map(|seat| seat.here()?.address());
-        let inside = addresses.map(|address| match address.ip().is_unspecified() {
-            true => format!("127.0.0.1:{}", address.port()),
-            false => address.to_string(),
-        });
-        let inside: Vec<String> = inside.collect();
+    fn connect(
+        &self,
+        seats: &BTreeMap<i32, Seat>,
+        security: auth::ClientSecurity,
+    ) -> client::Admin {
         let options = ClusterOptions {
-            bootstrap: inside.clone(),
+            bootstrap: addresses(seats, 0),
             client_id: "klamm-up".to_owned(),
             request_timeout: REQUEST_TIMEOUT,
             retry_for: RETRY_FOR,
             only_bootstrap: seats.len() == 1,
-            security: client::ClientSecurity::default(),
+            security,
         };
-        (inside.join(","), client::Admin::new(Cluster::new(self.world.clone(), options)))
+        client::Admin::new(Cluster::new(self.world.clone(), options))
     }
 
     async fn run(&self, cluster: &Key, wanted: &Brokers) -> Result<(), PlatformError> {
@@ -475,6 +497,8 @@ impl Laptop {
         let kept = if is_start { shrink::found(&*self.world.disk, &dir) } else { 0 };
         // There may be more than are wanted: they run until they are drained.
         let wanted = &Brokers { count: wanted.count.max(kept), ..wanted.clone() };
+        self.check_internal_ports(&dir, wanted)?;
+        let security = self.client_security()?;
         let running = self.state.borrow_mut().local.as_mut().map(Local::take_running);
         let running = running.unwrap_or_default();
         if !running.is_empty() {
@@ -489,13 +513,13 @@ impl Laptop {
             seats: BTreeMap::new(),
             leaving: BTreeSet::new(),
             failure: None,
-            bootstrap: String::new(),
+            listeners: Vec::new(),
             client: None,
         };
         match started {
             Ok(seats) => {
-                let (bootstrap, client) = self.connect(&seats);
-                (local.bootstrap, local.client) = (bootstrap, Some(client));
+                local.client = Some(self.connect(&seats, security));
+                local.listeners = listeners(&seats, wanted);
                 local.seats = seats;
             }
             Err(failure) => local.failure = Some(failure),
@@ -509,6 +533,29 @@ impl Local {
     fn take_running(&mut self) -> Vec<Here> {
         self.client = None;
         std::mem::take(&mut self.seats).into_values().filter_map(|mut seat| seat.take()).collect()
+    }
+}
+
+/// The brokers' addresses on the listener at `index`.
+fn addresses(seats: &BTreeMap<i32, Seat>, index: usize) -> Vec<String> {
+    let bound = seats.values().filter_map(|seat| seat.here()?.address(index));
+    bound
+        .map(|address| match address.ip().is_unspecified() {
+            true => format!("127.0.0.1:{}", address.port()),
+            false => address.to_string(),
+        })
+        .collect()
+}
+
+fn listeners(seats: &BTreeMap<i32, Seat>, brokers: &Brokers) -> Vec<ListenerStatus> {
+    let status = |index, name: &str| ListenerStatus {
+        name: name.to_owned(),
+        bootstrap: addresses(seats, index).join(","),
+    };
+    match brokers.secured_listeners.as_slice() {
+        [] => vec![status(0, "client")],
+        // The internal listener comes first.
+        names => (1..).zip(names).map(|(index, name)| status(index, name)).collect(),
     }
 }
 
@@ -536,23 +583,19 @@ impl Platform for Laptop {
         let key = key_of(cluster);
         let state = self.state.borrow();
         let local = state.local.as_ref().filter(|local| local.cluster == key)?;
-        let wanted = Brokers::of(cluster, cluster.spec.node_count().min(BROKERS_MAX));
-        let listener = || {
-            let bootstrap = local.bootstrap.clone();
-            ListenerStatus { name: "client".to_owned(), bootstrap }
-        };
+        let wanted = self.wanted(cluster, cluster.spec.node_count().min(BROKERS_MAX));
         Some(Running {
             count: local.asked.count,
-            is_as_wanted: local.asked == wanted && local.failure.is_none(),
+            is_as_wanted: wanted.is_ok_and(|it| it == local.asked) && local.failure.is_none(),
             failure: local.failure.clone(),
-            listeners: if local.bootstrap.is_empty() { Vec::new() } else { vec![listener()] },
+            listeners: local.listeners.clone(),
             ..Running::default()
         })
     }
 
     fn run_brokers<'a>(&'a self, cluster: &'a Declared, count: i32) -> Working<'a, ()> {
         Box::pin(async move {
-            let wanted = Brokers::of(cluster, count);
+            let wanted = self.wanted(cluster, count)?;
             self.run(&key_of(cluster), &wanted).await
         })
     }
@@ -570,12 +613,11 @@ impl Platform for Laptop {
     }
 
     fn admin(&self, cluster: &Key) -> Result<Rc<dyn Admin>, AdminError> {
-        let state = self.state.borrow();
-        let local = state.local.as_ref().filter(|local| local.cluster == *cluster);
-        match local.and_then(|local| local.client.clone()) {
-            Some(client) => Ok(Rc::new(client)),
-            None => Err(AdminError::Unreachable("no broker is running".to_owned())),
-        }
+        Ok(Rc::new(self.admin_client(cluster)?))
+    }
+
+    fn security(&self) -> Option<&dyn SecurityPlatform> {
+        Some(self)
     }
 
     fn write_status<'a>(&'a self, resource: &'a Resource) -> Working<'a, ()> {
@@ -584,6 +626,12 @@ impl Platform for Laptop {
     }
 
     fn release<'a>(&'a self, key: &'a Key) -> Working<'a, ()> {
+        if key.kind == Kind::User
+            && let Some(Resource::User(user)) = self.resources().get(key).map(Rc::as_ref)
+            && let Err(error) = self.secrets.remove(user)
+        {
+            tracing::warn!(resource = %key, %error, "cannot remove the revoked credential's files");
+        }
         self.state.borrow_mut().resources.release(key);
         Box::pin(async { Ok(()) })
     }

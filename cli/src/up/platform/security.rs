@@ -1,0 +1,167 @@
+//! Security under `klamm up`. Brokers restart together here, so there is no migration and nothing to wait for.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::rc::Rc;
+
+use auth::ClientSecurity;
+use crds::{Cluster, Key};
+use operator::AdminError;
+use operator::platform::{PlatformError, Working};
+use operator::security::settings::{Layout, broker_settings};
+use operator::security::{
+    Active, Deployment, Reports, Secret, SecurityPlatform, broker_secret_name,
+};
+use world::tasks::{Pool, blocking};
+
+use super::{Brokers, IDENTITY, Laptop, key_of};
+
+/// Exists in a data directory whose brokers have registered with a separate internal listener.
+const SECURED_MARKER: &str = "secured";
+
+impl Laptop {
+    /// The brokers of `cluster`, with their security settings.
+    pub(super) fn wanted(&self, cluster: &Cluster, count: i32) -> Result<Brokers, PlatformError> {
+        let mut wanted = Brokers::of(cluster, count);
+        if !cluster.spec.wants_security() {
+            return Ok(wanted);
+        }
+        let Active { tls: Some(tls), blocked: None } = &*self.active.borrow() else {
+            let blocked = self.active.borrow().blocked.clone();
+            return Err(PlatformError::Invalid(
+                blocked.unwrap_or_else(|| "the brokers have no certificates".to_owned()),
+            ));
+        };
+        let key = key_of(cluster);
+        let directory = self.secrets.namespace(&key.namespace).display().to_string();
+        let layout = Layout {
+            broker_secret: &format!("{directory}/{}", broker_secret_name(&key.name)),
+            referenced_secrets: &directory,
+            loopback_listeners: &[],
+        };
+        wanted.config.extend(broker_settings(&cluster.spec, Some(tls), &layout));
+        wanted.secured_listeners =
+            cluster.spec.client_listeners().into_iter().map(|it| it.name).collect();
+        Ok(wanted)
+    }
+
+    /// Brokers look for each other at their registered ports, which security changes.
+    pub(super) fn check_internal_ports(
+        &self,
+        dir: &Path,
+        wanted: &Brokers,
+    ) -> Result<(), PlatformError> {
+        let (disk, marker) = (&self.world.disk, dir.join(SECURED_MARKER));
+        let is_secured = !wanted.secured_listeners.is_empty();
+        if disk.exists(&marker) == is_secured {
+            return Ok(());
+        }
+        if wanted.count > 1 && disk.exists(&dir.join(IDENTITY)) {
+            let message = "`klamm up` cannot turn security on or off for several existing brokers; \
+                           hint: use a new --data-dir";
+            return Err(PlatformError::Invalid(message.to_owned()));
+        }
+        let updated =
+            if is_secured { disk.write_atomic(&marker, b"") } else { disk.remove_file(&marker) };
+        updated.map_err(|error| PlatformError::Failed(format!("{}: {error}", marker.display())))
+    }
+
+    pub(super) fn client_security(&self) -> Result<ClientSecurity, PlatformError> {
+        let properties = self.active.borrow().tls.as_ref().map(|it| it.admin_properties());
+        ClientSecurity::from_properties(&properties.unwrap_or_default(), &self.world)
+            .map_err(|error| PlatformError::Failed(error.to_string()))
+    }
+
+    fn secret_error(&self, namespace: &str, name: &str, error: &std::io::Error) -> PlatformError {
+        PlatformError::Invalid(format!(
+            "{}: {error}",
+            self.secrets.namespace(namespace).join(name).display()
+        ))
+    }
+}
+
+impl SecurityPlatform for Laptop {
+    fn read_secret<'a>(
+        &'a self,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> Working<'a, Option<Rc<Secret>>> {
+        let secret = self
+            .secrets
+            .read(namespace, name)
+            .map_err(|error| self.secret_error(namespace, name, &error));
+        Box::pin(async move { Ok(secret?.map(Rc::new)) })
+    }
+
+    fn write_secret<'a>(&'a self, secret: Secret, previous: Option<&'a Secret>) -> Working<'a, ()> {
+        Box::pin(async move {
+            let (namespace, name) = (secret.namespace.clone(), secret.name.clone());
+            let _guard = self.write_lock.lock().await;
+            let stored = self.read_secret(&namespace, &name).await?;
+            if stored.as_ref().map(|it| &it.data) != previous.map(|it| &it.data) {
+                return Err(PlatformError::Failed(format!(
+                    "Secret {name} was modified concurrently"
+                )));
+            }
+            let files = self.secrets.clone();
+            let written = blocking(&*self.world.tasks, Pool::Files, move || files.write(&secret));
+            written.await.map_err(|error| self.secret_error(&namespace, &name, &error))
+        })
+    }
+
+    fn secret_directory(&self, namespace: &str, name: &str) -> Option<String> {
+        Some(self.secrets.namespace(namespace).join(name).display().to_string())
+    }
+
+    fn ledger_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.ledger_lock
+    }
+
+    fn deployment(&self, _: &Cluster) -> Deployment {
+        let loopback = BTreeSet::from(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+        Deployment {
+            default_tls: Some(false),
+            starts_together: true,
+            server_name: "localhost".to_owned(),
+            listener_names: loopback.iter().cloned().chain(self.command_line.hosts()).collect(),
+            internal_names: loopback,
+            ..Deployment::default()
+        }
+    }
+
+    fn reports<'a>(&'a self, _: &'a Cluster) -> Working<'a, Reports> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn activate(&self, cluster: &Cluster, active: Active) {
+        if key_of(cluster) != self.cluster {
+            return;
+        }
+        let properties = |it: &Active| {
+            it.tls.as_ref().map(|it| it.admin_properties()).filter(|it| !it.is_empty())
+        };
+        let new = properties(&active);
+        let old = properties(&self.active.replace(active));
+        // A change of protocol restarts the brokers, which replaces the client.
+        if old.zip(new).is_some_and(|(old, new)| old != new)
+            && let Ok(security) = self.client_security()
+        {
+            self.with_local(|local| {
+                if let Some(client) = &mut local.client {
+                    let options =
+                        client::ClusterOptions { security, ..client.cluster().options().clone() };
+                    *client = client::Admin::new(client::Cluster::new(self.world.clone(), options));
+                }
+            });
+        }
+    }
+
+    fn refresh_mounts<'a>(&'a self, _: &'a Cluster, _: &'a str) -> Working<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError> {
+        let client = self.client().filter(|_| *cluster == self.cluster);
+        client.ok_or_else(|| AdminError::Unreachable("no broker is running".to_owned()))
+    }
+}

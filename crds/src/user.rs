@@ -1,0 +1,304 @@
+//! The User: one principal's credential, ACLs and quotas.
+
+use kube::{CustomResource, ResourceExt};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster_ref::ClusterRef;
+use crate::conditions::{Condition, reasons};
+use crate::quantity::Quantity;
+use crate::rules;
+
+/// Desired state of a User.
+#[derive(Clone, Debug, PartialEq, Eq, CustomResource, Serialize, Deserialize, JsonSchema)]
+#[kube(
+    group = "klamm.io",
+    version = "v1alpha1",
+    kind = "User",
+    namespaced,
+    shortname = "klu",
+    category = "klamm",
+    status = "UserStatus",
+    derive = "PartialEq",
+    doc = "One principal's credential, ACLs and quotas, with a Secret for its application.",
+    selectable = ".spec.clusterRef.name",
+    printcolumn = r#"{"name":"Cluster","type":"string","jsonPath":".spec.clusterRef.name"}"#,
+    printcolumn = r#"{"name":"Principal","type":"string","jsonPath":".status.principal"}"#,
+    printcolumn = r#"{"name":"Secret","type":"string","jsonPath":".status.secretName"}"#,
+    printcolumn = r#"{"name":"Ready","type":"string","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
+    printcolumn = r#"{"name":"Status","type":"string","jsonPath":".status.conditions[?(@.type==\"Ready\")].reason"}"#,
+    printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
+)]
+#[serde(rename_all = "camelCase")]
+#[schemars(transform = rules::user_spec)]
+pub struct UserSpec {
+    /// The Cluster that the user belongs to. Immutable.
+    pub cluster_ref: ClusterRef,
+    /// The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
+    /// it is prefixed with the namespace and a dot. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub username: Option<String>,
+    /// The user's credential.
+    pub authentication: UserAuthentication,
+    /// The listener that the Secret's settings connect to. Defaults to the first one that accepts
+    /// this type of credential.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 15))]
+    pub listener: Option<String>,
+    /// Name of the generated Secret. Defaults to the resource's name. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9][a-z0-9.-]*$"))]
+    pub secret_name: Option<String>,
+    /// Where the application mounts the Secret, for the paths in `librdkafka.properties`. Defaults
+    /// to `/etc/klamm-user`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512), regex(pattern = r"^/\S+$"))]
+    pub mount_path: Option<String>,
+    /// Allows producing: `Write` and `Describe`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub producer: Option<Producer>,
+    /// Allows consuming: `Read` and `Describe`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<Consumer>,
+    /// Additional ACLs. ACLs of this principal that the resource does not declare are removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    pub acls: Vec<AclRule>,
+    /// Limits per broker, shared by all of the user's connections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quotas: Option<Quotas>,
+}
+
+/// The credential of a User.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UserAuthentication {
+    /// `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
+    /// `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
+    /// such as an OAuth subject. Immutable.
+    #[serde(rename = "type")]
+    pub type_: CredentialType,
+    /// A Secret in this namespace that holds the password. By default one is generated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_secret_ref: Option<SecretKeyRef>,
+    /// Set this to a new value to replace the generated credential. Connections that use the old
+    /// one are closed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub rotation: Option<String>,
+}
+
+/// The kinds of credentials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum CredentialType {
+    /// A password.
+    #[serde(rename = "SCRAM")]
+    Scram,
+    /// A client certificate.
+    #[serde(rename = "TLS")]
+    Tls,
+    /// Managed elsewhere.
+    External,
+}
+
+/// One value of a Secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretKeyRef {
+    /// Name of the Secret.
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9][a-z0-9.-]*$"))]
+    pub name: String,
+    /// Key within the Secret.
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
+}
+
+/// What a User may produce to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Producer {
+    /// Topic names. A trailing `*` makes a name a prefix.
+    #[schemars(
+        length(min = 1, max = 256),
+        inner(length(min = 1, max = 250), regex(pattern = r"^[a-zA-Z0-9._-]*\*?$"))
+    )]
+    pub topics: Vec<String>,
+    /// Transactional ids. A trailing `*` makes an id a prefix.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 255)))]
+    pub transactional_ids: Vec<String>,
+}
+
+/// What a User may consume from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Consumer {
+    /// Topic names. A trailing `*` makes a name a prefix.
+    #[schemars(
+        length(min = 1, max = 256),
+        inner(length(min = 1, max = 250), regex(pattern = r"^[a-zA-Z0-9._-]*\*?$"))
+    )]
+    pub topics: Vec<String>,
+    /// Consumer group ids. A trailing `*` makes an id a prefix.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 255)))]
+    pub groups: Vec<String>,
+}
+
+/// Allows or denies operations on a resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AclRule {
+    /// Type of the resource.
+    pub resource: AclResource,
+    /// Name of the resource, or `*` for all. Must be omitted for `Cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub name: Option<String>,
+    /// If true, the rule applies to all names that begin with `name`.
+    #[serde(default)]
+    pub prefix: bool,
+    /// Any of `All`, `Read`, `Write`, `Create`, `Delete`, `Alter`, `Describe`, `ClusterAction`,
+    /// `DescribeConfigs`, `AlterConfigs` and `IdempotentWrite`.
+    #[schemars(length(min = 1, max = 11))]
+    pub operations: Vec<AclOperation>,
+    /// If true, the operations are denied, even if another rule allows them.
+    #[serde(default)]
+    pub deny: bool,
+    /// The client IP address that the rule applies to. Defaults to all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), regex(pattern = r"^(\*|[0-9a-fA-F.:/]+)$"))]
+    pub host: Option<String>,
+}
+
+/// Resource types, with their codes in the Kafka protocol.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[expect(missing_docs, reason = "Kafka's names")]
+pub enum AclResource {
+    Topic = 2,
+    Group = 3,
+    Cluster = 4,
+    TransactionalId = 5,
+}
+
+/// Operations, with their codes in the Kafka protocol.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[expect(missing_docs, reason = "Kafka's names")]
+pub enum AclOperation {
+    All = 2,
+    Read = 3,
+    Write = 4,
+    Create = 5,
+    Delete = 6,
+    Alter = 7,
+    Describe = 8,
+    ClusterAction = 9,
+    DescribeConfigs = 10,
+    AlterConfigs = 11,
+    IdempotentWrite = 12,
+}
+
+/// Limits of a user on each broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Quotas {
+    /// Bytes produced per second, for example `10Mi`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub producer_byte_rate: Option<Quantity>,
+    /// Bytes fetched per second, for example `10Mi`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer_byte_rate: Option<Quantity>,
+    /// Request handling time, as a percentage of one thread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100_000))]
+    pub request_percentage: Option<i32>,
+}
+
+/// Observed state of a User.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(transform = rules::without_null)]
+pub struct UserStatus {
+    /// The `metadata.generation` that this status reflects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// The principal that this resource manages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    pub principal: Option<String>,
+    /// The Secret with the credential and client settings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub secret_name: Option<String>,
+    /// When the certificate in the Secret expires (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 40), extend("format" = "date-time"))]
+    pub not_after: Option<String>,
+    /// SHA-256 fingerprint of the newest cluster CA in the Secret. A CA replacement waits for it.
+    #[serde(default, rename = "clusterCA", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub cluster_ca: Option<String>,
+    /// Current conditions of the User. The resource reference lists their reasons.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+}
+
+reasons! {
+    /// Why a User is, or is not, `Ready`.
+    UserReason {
+        InSync: "The credential, ACLs and quotas match the spec.",
+        Syncing: "Changes are being applied.",
+        ClusterNotFound: "The Cluster does not exist.",
+        ClusterNotReady: "The Cluster's brokers are not responding, or are still being secured.",
+        UpgradeRequired: "The brokers must be upgraded, and the upgrade finalized.",
+        NamespaceNotAllowed: "The Cluster does not accept Users from this namespace. Any earlier \
+            access has been revoked.",
+        GrantExceeded: "The User asks for more than the Cluster grants to its namespace. Only the \
+            permitted part is in effect.",
+        ListenerNotFound: "No listener of the Cluster accepts this type of credential.",
+        InvalidSpec: "The spec is invalid, or a Secret cannot be used.",
+        Conflict: "Another resource manages the principal.",
+        Forbidden: "Kubernetes refused access to a Secret.",
+        StepFailed: "A request failed and will be retried.",
+    }
+}
+
+impl User {
+    /// The resource's namespace, if it differs from its Cluster's.
+    pub fn foreign_namespace(&self) -> Option<&str> {
+        let own = self.metadata.namespace.as_deref().unwrap_or("default");
+        (self.spec.cluster_ref.namespace.as_deref()? != own).then_some(own)
+    }
+
+    /// The SASL user name or certificate common name. Namespaces contain no dots, so no namespace
+    /// can produce another's names.
+    pub fn username(&self) -> String {
+        let name = self.spec.username.clone().unwrap_or_else(|| self.name_any());
+        match self.foreign_namespace() {
+            Some(namespace) => format!("{namespace}.{name}"),
+            None => name,
+        }
+    }
+
+    /// The principal without `User:`, as quotas name it.
+    pub fn principal_name(&self) -> String {
+        match self.spec.authentication.type_ {
+            CredentialType::Tls => format!("CN={}", self.username()),
+            CredentialType::Scram | CredentialType::External => self.username(),
+        }
+    }
+
+    /// The principal, as ACLs name it.
+    pub fn principal(&self) -> String {
+        format!("User:{}", self.principal_name())
+    }
+
+    /// The name of the generated Secret.
+    pub fn secret_name(&self) -> String {
+        self.spec.secret_name.clone().unwrap_or_else(|| self.name_any())
+    }
+}

@@ -1,0 +1,67 @@
+//! Secrets in cert-manager's layout, the NetworkPolicy, and the way back to a plaintext internal listener.
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use super::{CLUSTER, TIMEOUT};
+use crate::kube::Stage;
+use crate::kube::scenarios::pages::Person;
+use crate::kube::scenarios::rolls::until_rolled;
+use crate::kube::scenarios::{cluster, until_whole};
+use crate::kube::stage::until;
+
+/// `issue SECRET SUBJECT OPTION…` signs an RSA key in PKCS #1, which is cert-manager's default, with the root.
+const ISSUE: &str = r#"
+cd "$HOME"
+[ -e ca.crt ] || openssl req -x509 -newkey rsa:2048 -nodes -keyout root.key -out ca.crt -subj /CN=root
+issue() {
+  openssl genrsa -traditional -out tls.key 2048
+  openssl req -x509 -key tls.key -CA ca.crt -CAkey root.key -out tls.crt -subj "${@:2}"
+  kubectl create secret generic "$1" --type kubernetes.io/tls --from-file tls.crt,tls.key,ca.crt \
+    --dry-run=client -o yaml | kubectl apply -f -
+}
+"#;
+
+pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
+    let person = Person::new(stage)?;
+    let host = format!("demo-0.demo-brokers.{}.svc", stage.namespace());
+    let issue_leaf = |name: &str| {
+        let extensions =
+            format!("-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{host}");
+        person.does(&format!("{ISSUE}issue my-certificate /CN={name} {extensions}"))
+    };
+    let handshake = |port: u16| {
+        let verify = format!("-CAfile $HOME/ca.crt -verify_return_error -verify_hostname {host}");
+        person.does(&format!("openssl s_client -connect {host}:{port} {verify} </dev/null"))
+    };
+    person.does(&format!("{ISSUE}issue my-ca '/O=Example, Inc./OU=Streaming/CN=brokers'"))?;
+    issue_leaf("first")?;
+    let own = "spec: {security: {clusterCA: {secretName: my-ca}}, listeners: [\
+               {name: issued, port: 9092, tls: true}, \
+               {name: provided, port: 9093, tls: true, certificateSecretName: my-certificate}], ";
+    stage.apply(&cluster("demo", 3).replace("spec: {", own))?;
+    stage.until_ready(CLUSTER, "demo", "True Available", TIMEOUT)?;
+    ensure!(handshake(9092)?.contains("Streaming") && handshake(9093)?.contains("first"));
+
+    let pods = stage.pod_uids("demo")?;
+    issue_leaf("second")?;
+    // This only shortens the wait for the kubelet.
+    stage.kubectl(&["annotate", "pod", "demo-0", "refresh=now"])?;
+    until("the new certificate is served", TIMEOUT, || {
+        Ok(handshake(9093)?.contains("second").then_some(()))
+    })?;
+    ensure!(stage.pod_uids("demo")? == pods, "a broker was restarted");
+
+    let original = stage.get("networkpolicy", "demo")?["spec"].take();
+    let edit = r#"[{"op": "add", "path": "/spec/ingress/0/from", "value": [{"podSelector": {}}]}]"#;
+    stage.kubectl(&["patch", "networkpolicy", "demo", "--type=json", "-p", edit])?;
+    until("the edit is reported", TIMEOUT, || {
+        Ok(stage.events("demo")?.iter().any(|it| it.starts_with("DriftCorrected")).then_some(()))
+    })?;
+    ensure!(stage.get("networkpolicy", "demo")?["spec"] == original, "the edit was kept");
+
+    stage.patch(CLUSTER, "demo", &json!({ "security": { "internal": "Plaintext" } }))?;
+    until_rolled(stage, &pods)?;
+    until_whole(stage, 3)?;
+    stage.until_condition(CLUSTER, "demo", "Secured", "issued, provided, internal")
+}

@@ -1,0 +1,70 @@
+//! TLS, Users and ACLs on Kubernetes.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::upgrades::after_the_one_before;
+use crate::kube::{Scenario, Stage};
+
+mod certificates;
+mod migration;
+mod users;
+
+const CLUSTER: &str = "cluster.klamm.io";
+const USER: &str = "user.klamm.io";
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) const MIGRATION: Scenario = Scenario {
+    number: 80,
+    name: "a released cluster is upgraded, secured and given new CAs under load, despite operator crashes",
+    limit: Duration::from_secs(1200),
+    is_smoke: false,
+    needs_testbed: true,
+    run: |stage| after_the_one_before(stage, migration::run),
+};
+
+pub(super) const ALL: &[Scenario] = &[
+    MIGRATION,
+    Scenario {
+        number: 81,
+        name: "Users work with Java and librdkafka, stay within their grants, and are revoked on open connections",
+        limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: true,
+        run: users::run,
+    },
+    Scenario {
+        number: 82,
+        name: "a user's CA and certificate are used and reloaded, and internal TLS can be turned off again",
+        limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: true,
+        run: certificates::run,
+    },
+];
+
+/// Applies a User of the Cluster `demo`.
+fn apply_user(stage: &Stage<'_>, name: &str, type_: &str, mut spec: Value) -> Result<()> {
+    spec["clusterRef"]["name"] = json!("demo");
+    spec["authentication"] = json!({ "type": type_ });
+    let user = json!({
+        "apiVersion": "klamm.io/v1alpha1", "kind": "User", "metadata": { "name": name }, "spec": spec,
+    });
+    stage.apply(&user.to_string()).map(drop)
+}
+
+/// Copies a Secret into a directory, as the kubelet does. `keystore.pem` has certificate and key in one atomic file.
+fn mount(stage: &Stage<'_>, secret: &str, dir: &Path) -> Result<()> {
+    let mut files = stage.secret(secret)?;
+    if let Some(key) = files.get("tls.key") {
+        files.insert("keystore.pem".to_owned(), format!("{}{key}", files["tls.crt"]));
+    }
+    for (name, content) in files {
+        std::fs::write(dir.join("next"), content)?;
+        std::fs::rename(dir.join("next"), dir.join(name))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,262 @@
+//! Security on Kubernetes: certificate names, the brokers' reports, and the operator's own connections.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use auth::ClientSecurity;
+use client::ClusterOptions;
+use crds::{Cluster, Key, Kind};
+use serde_json::Value;
+
+use super::cache::{Cache, Watched, is_ready};
+use super::{Kubernetes, REQUEST_TIMEOUT, RETRY_FOR, pods};
+use crate::cluster::render::{self, HTTP_PORT, INTERNAL_TLS_ANNOTATION};
+use crate::kafka::AdminError;
+use crate::platform::{Platform as _, Working};
+use crate::security::{
+    Active, BrokerReport, Deployment, ReportError, Reports, Secret, SecurityPlatform,
+};
+
+mod secrets;
+
+/// Changing a pod's annotation makes the kubelet refresh its volumes, which otherwise takes up to two minutes.
+const REVISION_ANNOTATION: &str = "klamm.io/tls-revision";
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The security state of all Clusters.
+#[derive(Default)]
+pub(super) struct Security {
+    secrets: secrets::Secrets,
+    /// With the uid of the Cluster that each is for.
+    active: RefCell<BTreeMap<Key, (Option<String>, Active)>>,
+    ledger_lock: tokio::sync::Mutex<()>,
+}
+
+/// A client, with what it was created from.
+pub(super) struct Connection {
+    addresses: Vec<String>,
+    properties: BTreeMap<String, String>,
+    admin: client::Admin,
+}
+
+impl Security {
+    /// Forgets what another leader may change.
+    pub(super) fn reset(&self) {
+        self.secrets.clear();
+        self.active.borrow_mut().clear();
+    }
+
+    /// Pods are never rendered without knowing the stored state: that could turn TLS off.
+    pub(super) fn active(&self, cluster: &Cluster) -> Active {
+        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        match self.active.borrow().get(&key) {
+            Some((uid, active))
+                if *uid == cluster.metadata.uid
+                    && (active.tls.is_some() || !cluster.spec.wants_security()) =>
+            {
+                active.clone()
+            }
+            _ => Active {
+                tls: None,
+                blocked: Some("waiting for the brokers' certificates".to_owned()),
+            },
+        }
+    }
+}
+
+impl Kubernetes {
+    async fn report(&self, pod: Option<&Value>) -> Result<BrokerReport, ReportError> {
+        let address =
+            pod.filter(|it| pods::is_running(it)).and_then(|it| it["status"]["podIP"].as_str());
+        let address = address.ok_or(ReportError::NotRunning)?;
+        let url = format!("http://{}:{HTTP_PORT}/security", pods::bracketed(address));
+        let fetch = async {
+            auth::Endpoint::parse("pod address", &url, None)?.fetch(&self.world, None).await
+        };
+        let response = tokio::select! {
+            biased;
+            response = fetch => response.map_err(|error| error.to_string()),
+            () = self.world.clock.sleep(REPORT_TIMEOUT) => Err("the request timed out".to_owned()),
+        };
+        match response {
+            Ok(body) => {
+                serde_json::from_str(&body).map_err(|error| ReportError::Failed(error.to_string()))
+            }
+            Err(error) if error.contains("status 404") && pod.is_some_and(is_ready) => {
+                Err(ReportError::Unsupported)
+            }
+            Err(error) => Err(ReportError::Failed(error)),
+        }
+    }
+}
+
+impl SecurityPlatform for Kubernetes {
+    fn read_secret<'a>(
+        &'a self,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> Working<'a, Option<Rc<Secret>>> {
+        Box::pin(self.security.secrets.read(&self.writer, namespace, name, self.world.clock.tick()))
+    }
+
+    fn forget_secret(&self, namespace: &str, name: &str) {
+        self.security.secrets.forget(namespace, name);
+    }
+
+    fn write_secret<'a>(&'a self, secret: Secret, previous: Option<&'a Secret>) -> Working<'a, ()> {
+        Box::pin(async move {
+            self.security
+                .secrets
+                .write(&self.writer, &secret, previous, self.world.clock.tick())
+                .await
+        })
+    }
+
+    fn ledger_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.security.ledger_lock
+    }
+
+    fn deployment(&self, cluster: &Cluster) -> Deployment {
+        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let cache = self.cache.borrow();
+        let (sets, pods) = (cache.sets_of(cluster), cache.of_cluster(Watched::Pod, &key));
+        let mut templates =
+            sets.iter().map(|set| &set["spec"]["template"]).chain(pods.iter().map(Rc::as_ref));
+        let has_run = cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
+        let nothing_runs = pods::nothing_runs(&key, &cache);
+        let image = cluster.spec.image.clone().or_else(|| pods::image(cluster, &cache));
+        let image = image.as_ref().unwrap_or(&self.image);
+        let server_name = format!("{}-brokers.{}.svc", key.name, key.namespace);
+        Deployment {
+            default_tls: (nothing_runs && !has_run).then_some(true),
+            has_internal_tls: templates
+                .any(|it| it["metadata"]["annotations"][INTERNAL_TLS_ANNOTATION] == "true"),
+            starts_together: nothing_runs
+                || (cluster.spec.hibernated && pods.is_empty())
+                || !(has_run || pods.iter().any(|pod| pods::is_running(pod))),
+            changes_image: pods
+                .iter()
+                .any(|pod| pods::broker_of(&pod["spec"]["containers"])["image"] != *image),
+            // One wildcard covers brokers that are added later.
+            internal_names: [format!("*.{server_name}"), server_name.clone()].into(),
+            listener_names: listener_names(&pods::as_it_may_be(cluster, &cache), &key, &cache),
+            server_name,
+        }
+    }
+
+    fn reports<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, Reports> {
+        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let cache = self.cache.borrow();
+        let pods = cache.of_cluster(Watched::Pod, &key);
+        let nodes = render::nodes(&pods::as_it_may_be(cluster, &cache).spec);
+        let requests = nodes.iter().filter_map(|node| {
+            let name = node.pod(&key.name);
+            let pod = pods.iter().find(|pod| pod["metadata"]["name"] == *name).cloned();
+            // A fenced broker reads the current files when it resumes.
+            let is_fenced =
+                render::fenced(cluster) == Some(node.id) && !pod.as_deref().is_some_and(is_ready);
+            (!is_fenced).then_some(async move { (name, self.report(pod.as_deref()).await) })
+        });
+        let requests = futures_util::future::join_all(requests);
+        Box::pin(async move { Ok(requests.await) })
+    }
+
+    fn activate(&self, cluster: &Cluster, active: Active) {
+        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let mut all = self.security.active.borrow_mut();
+        if all.insert(key, (cluster.metadata.uid.clone(), active)).is_none() {
+            let resources = self.resources();
+            all.retain(|key, _| resources.cluster(key).is_some());
+            self.admins.borrow_mut().retain(|key, _| resources.cluster(key).is_some());
+        }
+    }
+
+    fn refresh_mounts<'a>(&'a self, cluster: &'a Cluster, version: &'a str) -> Working<'a, ()> {
+        let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+        let mut stale = self.cache.borrow().of_cluster(Watched::Pod, &key);
+        stale.retain(|pod| {
+            let meta = &pod["metadata"];
+            pods::is_running(pod)
+                && meta["deletionTimestamp"].is_null()
+                && meta["annotations"][REVISION_ANNOTATION] != version
+        });
+        Box::pin(async move {
+            for pod in stale {
+                // The kubelet's periodic refresh is the fallback.
+                if let Err(error) = self.writer.annotate(&pod, REVISION_ANNOTATION, version).await {
+                    tracing::warn!(%error, "cannot trigger a refresh of the pod's certificates");
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError> {
+        let addresses = pods::addresses(cluster, &self.cache.borrow());
+        if addresses.is_empty() {
+            return Err(AdminError::Unreachable("no broker's pod has an address yet".to_owned()));
+        }
+        let Some((_, active)) = self.security.active.borrow().get(cluster).cloned() else {
+            return Err(AdminError::Unreachable(
+                "the operator has not loaded its certificate".to_owned(),
+            ));
+        };
+        let properties = active.tls.map(|it| it.admin_properties()).unwrap_or_default();
+        let mut admins = self.admins.borrow_mut();
+        if let Some(known) = admins.get(cluster)
+            && known.addresses == addresses
+            && known.properties == properties
+        {
+            return Ok(known.admin.clone());
+        }
+        let options = ClusterOptions {
+            bootstrap: addresses.clone(),
+            client_id: "klamm-operator".to_owned(),
+            request_timeout: REQUEST_TIMEOUT,
+            retry_for: RETRY_FOR,
+            only_bootstrap: false,
+            security: ClientSecurity::from_properties(&properties, &self.world)
+                .map_err(|error| AdminError::Unreachable(error.to_string()))?,
+        };
+        let brokers = client::Cluster::new(self.world.clone(), options);
+        let admin = client::Admin::new(brokers.observed_by(self.counts.of_brokers()));
+        admins.insert(cluster.clone(), Connection { addresses, properties, admin: admin.clone() });
+        Ok(admin)
+    }
+}
+
+/// Every name under which clients may reach a listener that uses the generated certificate.
+fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<String> {
+    let Key { name, namespace, .. } = key;
+    let mut names = BTreeSet::from([format!("{name}-bootstrap")]);
+    for suffix in ["", ".svc", ".svc.cluster.local"] {
+        names.insert(format!("{name}-bootstrap.{namespace}{suffix}"));
+        names.insert(format!("*.{name}-brokers.{namespace}{suffix}"));
+    }
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    for listener in
+        cluster.spec.listeners.iter().filter(|it| it.tls && it.certificate_secret_name.is_none())
+    {
+        let nodes = render::nodes(&cluster.spec);
+        names.extend(nodes.iter().filter_map(|node| listener.host_of(node.id)));
+        let services = cache.of_cluster(Watched::Service, key);
+        for service in services.iter().filter(|it| it["spec"]["ports"][0]["name"] == *listener.name)
+        {
+            let ingress =
+                service["status"]["loadBalancer"]["ingress"].as_array().into_iter().flatten();
+            names.extend(ingress.flat_map(|it| [&it["hostname"], &it["ip"]]).filter_map(text));
+            if service["spec"]["type"] == "NodePort" {
+                let pods = cache.of_cluster(Watched::Pod, key);
+                names.extend(pods.iter().filter_map(|pod| text(&pod["status"]["hostIP"])));
+            }
+        }
+    }
+    // A name that no certificate can hold must not stop renewals.
+    names
+        .iter()
+        .filter(|it| it.is_ascii())
+        .map(|it| it.trim_matches(['[', ']']).to_owned())
+        .collect()
+}

@@ -1,0 +1,144 @@
+//! Secrets, read by name and cached. The operator has no permission to list or watch them.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1 as core;
+use kube::api::{Api, Patch, PatchParams, PostParams};
+use serde_json::{Value, json};
+
+use crate::platform::PlatformError;
+use crate::platform::kubernetes::write::{MANAGER, Writer, told};
+use crate::security::{Owner, Secret};
+
+/// How long an external change to a Secret can go unnoticed.
+const CACHE_FOR: Duration = Duration::from_secs(30);
+/// `KIND/NAME` of the owner. Unlike an owner reference, it survives orphaning and restores.
+const OWNER_ANNOTATION: &str = "klamm.io/owner";
+
+/// Namespace and name.
+type Name = (String, String);
+
+/// Secrets with the time at which they expire from the cache.
+#[derive(Default)]
+pub(super) struct Secrets(RefCell<BTreeMap<Name, (Rc<Secret>, Duration)>>);
+
+impl Secrets {
+    pub(super) async fn read(
+        &self,
+        writer: &Writer,
+        namespace: &str,
+        name: &str,
+        now: Duration,
+    ) -> Result<Option<Rc<Secret>>, PlatformError> {
+        let key = (namespace.to_owned(), name.to_owned());
+        let cached = || {
+            self.0.borrow().get(&key).filter(|(_, until)| now < *until).map(|(it, _)| Rc::clone(it))
+        };
+        if let Some(cached) = cached() {
+            return Ok(Some(cached));
+        }
+        let api: Api<core::Secret> = Api::namespaced(writer.client().clone(), namespace);
+        let _turn = writer.turn().await;
+        let found = api.get_opt(name).await.map_err(|error| told("Secret", name, &error))?;
+        // A write that finished meanwhile may be newer than this response.
+        Ok(cached().or_else(|| found.map(|found| self.remember(found, now))))
+    }
+
+    pub(super) async fn write(
+        &self,
+        writer: &Writer,
+        secret: &Secret,
+        previous: Option<&Secret>,
+        now: Duration,
+    ) -> Result<(), PlatformError> {
+        let Secret { namespace, name, .. } = secret;
+        let api: Api<core::Secret> = Api::namespaced(writer.client().clone(), namespace);
+        let mut object = object(secret);
+        let field_manager = Some(MANAGER.to_owned());
+        let _turn = writer.turn_to_write().await?;
+        let written = match previous {
+            Some(previous) => {
+                object["metadata"]["resourceVersion"] = json!(previous.version);
+                for removed in previous.data.keys().filter(|key| !secret.data.contains_key(*key)) {
+                    object["data"][removed] = Value::Null;
+                }
+                api.patch(
+                    name,
+                    &PatchParams { field_manager, ..PatchParams::default() },
+                    &Patch::Merge(object),
+                )
+                .await
+            }
+            None => {
+                let object = serde_json::from_value(object).expect("it has the shape of a Secret");
+                api.create(&PostParams { field_manager, dry_run: false }, &object).await
+            }
+        };
+        self.forget(namespace, name);
+        self.remember(written.map_err(|error| told("Secret", name, &error))?, now);
+        tracing::info!(resource = format!("Secret {namespace}/{name}"), "applied");
+        Ok(())
+    }
+
+    pub(super) fn forget(&self, namespace: &str, name: &str) {
+        self.0.borrow_mut().remove(&(namespace.to_owned(), name.to_owned()));
+    }
+
+    pub(super) fn clear(&self) {
+        self.0.borrow_mut().clear();
+    }
+
+    fn remember(&self, found: core::Secret, now: Duration) -> Rc<Secret> {
+        let meta = found.metadata;
+        let controller =
+            meta.owner_references.iter().flatten().find(|it| it.controller == Some(true));
+        let owner =
+            meta.annotations.as_ref().and_then(|all| all.get(OWNER_ANNOTATION)?.split_once('/'));
+        let data = found.data.into_iter().flatten();
+        let secret = Rc::new(Secret {
+            owner: owner.map(|(kind, name)| Owner {
+                kind: kind.to_owned(),
+                name: name.to_owned(),
+                uid: controller.map(|it| it.uid.clone()),
+            }),
+            namespace: meta.namespace.unwrap_or_default(),
+            name: meta.name.unwrap_or_default(),
+            data: data
+                .filter_map(|(key, value)| Some((key, String::from_utf8(value.0).ok()?)))
+                .collect(),
+            version: meta.resource_version.unwrap_or_default(),
+        });
+        let mut cache = self.0.borrow_mut();
+        cache.retain(|_, (_, until)| now < *until);
+        cache.insert(
+            (secret.namespace.clone(), secret.name.clone()),
+            (Rc::clone(&secret), now + CACHE_FOR),
+        );
+        secret
+    }
+}
+
+fn object(secret: &Secret) -> Value {
+    let data: BTreeMap<_, _> = secret
+        .data
+        .iter()
+        .map(|(key, value)| (key, ByteString(value.clone().into_bytes())))
+        .collect();
+    let mut metadata = json!({
+        "name": secret.name,
+        "namespace": secret.namespace,
+        "labels": { "app.kubernetes.io/name": "klamm", "app.kubernetes.io/managed-by": "klamm" },
+    });
+    if let Some(Owner { kind, name, uid }) = &secret.owner {
+        metadata["annotations"] = json!({ OWNER_ANNOTATION: format!("{kind}/{name}") });
+        metadata["ownerReferences"] = json!([{
+            "apiVersion": crds::API_VERSION, "kind": kind, "name": name, "uid": uid,
+            "controller": true,
+        }]);
+    }
+    json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data })
+}

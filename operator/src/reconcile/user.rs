@@ -1,0 +1,168 @@
+//! Reconciles one User: plan, update its Secret and the brokers, and write its status.
+
+use std::time::Duration;
+
+use crds::user::UserReason;
+use crds::{Cluster, Kind, Resource, User, UserStatus};
+use serde_json::{Value, json};
+
+use super::kinds::{ParentState, ResourceState};
+use super::status::{emit_events, write_status};
+use super::{Next, Reconciled};
+use crate::cluster::{ClusterSeen, cluster_key};
+use crate::now::Now;
+use crate::platform::{Platform, Resources};
+use crate::security::certificate::KeyPair;
+use crate::user::brokers::{self, StoredPassword};
+use crate::user::credential::{Credential, Credentials};
+use crate::user::{self, Access, Plan, Problem};
+
+/// A User that is in sync is checked for external changes once in this many resync periods.
+const RECHECK_PERIODS: u32 = 8;
+
+/// What is remembered about a User between reconciliations.
+#[derive(Default)]
+pub(super) struct UserState {
+    /// The inputs with which it was last in sync, and when to check again.
+    in_sync: Option<(Value, Duration)>,
+    undelivered: Option<KeyPair>,
+    password: Option<StoredPassword>,
+}
+
+/// `parent` ignores `allowedNamespaces`: a User that is no longer allowed must still be revoked.
+pub(super) async fn reconcile(
+    platform: &dyn Platform,
+    user: &User,
+    all: &Resources,
+    parent: Option<&ParentState>,
+    state: &mut ResourceState,
+    now: Now,
+) -> Reconciled {
+    const SETTLED: Reconciled = Reconciled { next: Next::Settled, ..Reconciled::RETRY };
+    let key = crds::resource::key(Kind::User, &user.metadata);
+    let cluster_key = cluster_key(&user.spec.cluster_ref, &user.metadata);
+    let cluster = all.cluster(&cluster_key).filter(|it| it.metadata.deletion_timestamp.is_none());
+    let inputs = inputs(user, cluster);
+    let memory = state.user.get_or_insert_default();
+    if memory.in_sync.as_ref().is_some_and(|(known, until)| *known == inputs && now.tick < *until) {
+        return SETTLED;
+    }
+    let is_deleted = user.metadata.deletion_timestamp.is_some();
+    let mut status = user.status.clone().unwrap_or_default();
+    let result = match cluster.zip(platform.security()) {
+        Some((cluster, security)) => {
+            let admin = match parent {
+                Some((ClusterSeen::NotReady(why), _)) => Err(why.clone()),
+                _ => security.admin_client(&cluster_key).map_err(|error| error.to_string()),
+            };
+            let work = Work {
+                credentials: Credentials { platform: security, cluster, user, now_ms: now.wall_ms },
+                admin: admin.map_err(|why| Problem::new(UserReason::ClusterNotReady, why)),
+                status: &mut status,
+                memory,
+                now,
+            };
+            work.run(user::plan(user, cluster, all.users(&cluster_key))).await
+        }
+        None if is_deleted => Ok(()),
+        None => {
+            Err(Problem::new(UserReason::ClusterNotFound, format!("{cluster_key} does not exist")))
+        }
+    };
+    let Problem { reason, message } = match result {
+        Ok(()) if is_deleted => match platform.release(&key).await {
+            Ok(()) => return SETTLED,
+            Err(error) => error.into(),
+        },
+        Ok(()) if cluster.is_some_and(|it| it.spec.authorization.is_none()) => Problem::new(
+            UserReason::InSync,
+            "ACLs are not enforced, because the Cluster has no spec.authorization",
+        ),
+        Ok(()) => Problem::new(UserReason::InSync, ""),
+        Err(problem) => problem,
+    };
+    status.observed_generation = user.metadata.generation;
+    user::set_conditions(&mut status, reason, &message, now);
+    let is_current = user.status.as_ref() == Some(&status);
+    let until = now.tick + platform.limits().resync_every * RECHECK_PERIODS;
+    memory.in_sync = (is_current && reason == UserReason::InSync).then_some((inputs, until));
+    let next = match reason {
+        UserReason::Syncing => Next::Soon,
+        UserReason::StepFailed | UserReason::Forbidden => Next::Retry,
+        _ => Next::Settled,
+    };
+    let mut written = false;
+    if !is_current {
+        let old = user.status.as_ref().map(|it| it.conditions.as_slice());
+        emit_events(platform, &key, old.unwrap_or_default(), &status.conditions);
+        let new = User { status: Some(status), ..user.clone() };
+        written = write_status(platform, Resource::User(Box::new(new)), state, now).await;
+    }
+    Reconciled { next, written, ..SETTLED }
+}
+
+/// Everything besides time and Secrets that a User's result depends on.
+fn inputs(user: &User, cluster: Option<&Cluster>) -> Value {
+    let meta = &user.metadata;
+    let cluster = cluster.map(|it| {
+        let status = it.status.as_ref().map(|status| (&status.security, &status.listeners));
+        (&it.metadata.uid, it.metadata.generation, status)
+    });
+    json!([meta.uid, meta.generation, meta.deletion_timestamp, cluster])
+}
+
+struct Work<'a> {
+    credentials: Credentials<'a>,
+    admin: Result<client::Admin, Problem>,
+    status: &'a mut UserStatus,
+    memory: &'a mut UserState,
+    now: Now,
+}
+
+impl Work<'_> {
+    async fn run(self, plan: Plan) -> Result<(), Problem> {
+        match plan {
+            Plan::Claim => {
+                self.status.principal = Some(self.credentials.user.principal());
+                Err(Problem::new(UserReason::Syncing, "creating the user"))
+            }
+            Plan::Sync(access) => self.sync(access).await,
+            Plan::Revoke(problem) => self.revoke().await.and(Err(problem)),
+            Plan::Refuse(problem) => {
+                self.status.principal = None;
+                Err(problem)
+            }
+            Plan::Delete { must_revoke: true } => self.revoke().await,
+            Plan::Delete { must_revoke: false } => Ok(()),
+        }
+    }
+
+    /// The steps fail independently: certificates are renewed while brokers are down, and an unusable Secret does not
+    /// preserve withdrawn ACLs.
+    async fn sync(self, access: Access) -> Result<(), Problem> {
+        let Credentials { user, cluster, .. } = self.credentials;
+        let credential = self.credentials.ensure(&mut self.memory.undelivered, self.status).await;
+        let admin = self.admin?;
+        if !brokers::is_supported(&admin).await? {
+            return Err(Problem::new(UserReason::UpgradeRequired, user::UPGRADE_REQUIRED));
+        }
+        let granted = brokers::set_access(&admin, cluster, user, &access).await;
+        if let Some(Credential::Password(password)) = credential? {
+            brokers::set_password(&admin, user, password, &mut self.memory.password, self.now)
+                .await?;
+        }
+        granted.and(access.problem.map_or(Ok(()), Err))
+    }
+
+    async fn revoke(self) -> Result<(), Problem> {
+        let user = self.credentials.user;
+        self.credentials.revoke_certificates().await?;
+        let admin = self.admin?;
+        if brokers::is_supported(&admin).await? {
+            brokers::remove(&admin, user).await?;
+        }
+        *self.memory = UserState::default();
+        (self.status.principal, self.status.not_after) = (None, None);
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! A Cluster's certificates, and its migration between plaintext and mutual TLS (ADR 0018).
+//!
+//! All state is in three Secrets: one per CA, and one that the brokers mount. A transition is one conditional write to one
+//! of them, so the operator can stop at any point. A transition that could break connections waits until every broker
+//! reports that it has loaded the previous one.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use crds::{Cluster, Key};
+
+use crate::kafka::AdminError;
+use crate::platform::Working;
+
+pub(crate) mod authority;
+mod broker_tls;
+pub(crate) mod certificate;
+pub(crate) mod ledger;
+mod reconcile;
+mod report;
+pub(crate) mod secret;
+pub mod settings;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use broker_tls::BrokerTls;
+pub(crate) use reconcile::{Outcome, reconcile};
+pub use report::{BrokerReport, ReportError};
+pub use secret::{Owner, Secret};
+pub(crate) use status::update_status;
+
+/// Each broker's name, with its report.
+pub type Reports = Vec<(String, Result<BrokerReport, ReportError>)>;
+
+/// What security needs from the place where brokers run.
+pub trait SecurityPlatform {
+    /// Reads a Secret, possibly from a cache.
+    fn read_secret<'a>(
+        &'a self,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> Working<'a, Option<Rc<Secret>>>;
+
+    /// Drops a Secret from the cache.
+    fn forget_secret(&self, _namespace: &str, _name: &str) {}
+
+    /// Writes a Secret, unless the stored one differs from `previous`.
+    fn write_secret<'a>(&'a self, secret: Secret, previous: Option<&'a Secret>) -> Working<'a, ()>;
+
+    /// Where a Secret's files are, if they need no mount.
+    fn secret_directory(&self, _namespace: &str, _name: &str) -> Option<String> {
+        None
+    }
+
+    /// Serializes Users' updates of the certificate ledger, which would otherwise conflict.
+    fn ledger_lock(&self) -> &tokio::sync::Mutex<()>;
+
+    /// Describes how the brokers are deployed.
+    fn deployment(&self, cluster: &Cluster) -> Deployment;
+
+    /// Asks the brokers what they have loaded.
+    fn reports<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, Reports>;
+
+    /// Sets what brokers are configured from, and how the operator connects to them.
+    fn activate(&self, cluster: &Cluster, active: Active);
+
+    /// Makes this version of the brokers' Secret visible to running brokers without delay.
+    fn refresh_mounts<'a>(&'a self, cluster: &'a Cluster, version: &'a str) -> Working<'a, ()>;
+
+    /// A client with super user rights.
+    ///
+    /// # Errors
+    /// No broker has an address.
+    fn admin_client(&self, cluster: &Key) -> Result<client::Admin, AdminError>;
+}
+
+/// How a Cluster's brokers are deployed.
+#[derive(Clone, Debug, Default)]
+pub struct Deployment {
+    /// Whether to use internal TLS if the spec leaves it open; `None` keeps the current protocol.
+    pub default_tls: Option<bool>,
+    /// Whether brokers are configured with internal TLS.
+    pub has_internal_tls: bool,
+    /// Whether all brokers will start with the next configuration, so that no migration is needed.
+    pub starts_together: bool,
+    /// Whether a broker is waiting to be restarted with another image.
+    pub changes_image: bool,
+    /// A name in the internal certificate, which the operator verifies.
+    pub server_name: String,
+    /// The names by which brokers reach each other.
+    pub internal_names: BTreeSet<String>,
+    /// The names by which clients reach brokers.
+    pub listener_names: BTreeSet<String>,
+}
+
+/// The security configuration that is in effect.
+#[derive(Clone, Debug, Default)]
+pub struct Active {
+    /// The content of the brokers' Secret; `None` if the Cluster uses none.
+    pub tls: Option<Rc<BrokerTls>>,
+    /// Why brokers must not be created or reconfigured now.
+    pub blocked: Option<String>,
+}
+
+/// The name of the Secret that a Cluster's brokers mount.
+pub fn broker_secret_name(cluster: &str) -> String {
+    format!("{cluster}-broker-tls")
+}
+
+pub(crate) fn client_ca_secret_name(cluster: &str) -> String {
+    format!("{cluster}-client-ca")
+}
+
+pub(crate) fn cluster_ca_secret_name(cluster: &str) -> String {
+    format!("{cluster}-cluster-ca")
+}

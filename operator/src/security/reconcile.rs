@@ -1,0 +1,459 @@
+//! One pass over a Cluster's security: bring the Secrets up to date, then take the steps that the brokers are ready for.
+
+use std::rc::Rc;
+
+use crds::conditions::{self, READY};
+use crds::security::{
+    AuthenticationType, AuthorityPhase, CertificateAuthority, InternalPhase, SecurityStatus,
+};
+use crds::user::{CredentialType, UserReason};
+use crds::{Cluster, Key, Kind, User};
+
+use super::authority::{Authority, PHASE_MIN_MS, Source, certificate_days};
+use super::broker_tls::Authorizer;
+use super::certificate::{DAY_MS, KeyPair};
+use super::secret::{self, OwnedSecret};
+use super::{
+    Active, BrokerReport, BrokerTls, Deployment, ReportError, Reports, SecurityPlatform, settings,
+};
+use crate::now::rfc3339;
+use crate::platform::PlatformError;
+
+const OVERLAP_DEFAULT_MS: i64 = 7 * DAY_MS;
+/// How long before its expiry a user's CA is reported.
+const EXPIRY_NOTICE_MS: i64 = 7 * DAY_MS;
+
+/// The result of a pass.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) status: SecurityStatus,
+    /// What is in progress, and should take seconds or minutes.
+    pub(crate) progress: Vec<String>,
+    /// What waits for a date or for the user.
+    pub(crate) deferred: Vec<String>,
+    pub(crate) error: Option<PlatformError>,
+    /// Whether a Secret was written, which the next pass follows up.
+    pub(crate) has_written: bool,
+}
+
+pub(crate) async fn reconcile(
+    platform: &dyn SecurityPlatform,
+    cluster: &Cluster,
+    users: &[&User],
+    now_ms: i64,
+) -> Outcome {
+    let status = cluster.status.as_ref().and_then(|it| it.security.clone()).unwrap_or_default();
+    let mut deployment = platform.deployment(cluster);
+    deployment
+        .listener_names
+        .extend(cluster.spec.listeners.iter().flat_map(|it| it.alternative_names.clone()));
+    let wants_tls = cluster.spec.wants_internal_tls().or(deployment.default_tls);
+    let has_tls = deployment.has_internal_tls || status.internal != InternalPhase::Plaintext;
+    if !has_tls && wants_tls != Some(true) && !cluster.spec.has_secured_listener() {
+        platform.activate(cluster, Active::default());
+        return Outcome::default();
+    }
+    let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+    let outcome = Outcome { status, ..Outcome::default() };
+    let mut pass =
+        Pass { platform, cluster, key, users, deployment, now_ms, reports: None, outcome };
+    if cluster.metadata.deletion_timestamp.is_none()
+        && let Err(error) = pass.run(wants_tls).await
+    {
+        pass.outcome.error = Some(error);
+    }
+    pass.outcome
+}
+
+struct Pass<'a> {
+    platform: &'a dyn SecurityPlatform,
+    cluster: &'a Cluster,
+    key: Key,
+    users: &'a [&'a User],
+    deployment: Deployment,
+    now_ms: i64,
+    /// Requested at most once per pass, and only during a transition.
+    reports: Option<Reports>,
+    outcome: Outcome,
+}
+
+/// One of the two CAs, as it is stored.
+struct StoredCa<'a> {
+    role: &'static str,
+    spec: CertificateAuthority,
+    secret: OwnedSecret<'a>,
+    state: Authority,
+}
+
+impl<'a> Pass<'a> {
+    async fn run(&mut self, wants_tls: Option<bool>) -> Result<(), PlatformError> {
+        let mut secret = self.secret(super::broker_secret_name(&self.key.name)).await?;
+        let stored: Option<BrokerTls> = secret.state()?;
+        // The operator needs its client certificate, whatever fails below.
+        let blocker = self.check_referenced_secrets().await.err();
+        self.activate(stored.as_ref(), blocker.as_ref());
+        if self.cluster.spec.paused {
+            return Ok(());
+        }
+        if !stored.as_ref().is_some_and(BrokerTls::has_internal_tls)
+            && let Err(error) = self.check_version(stored.is_some(), wants_tls).await
+        {
+            self.activate(stored.as_ref(), Some(&error));
+            return Err(error);
+        }
+        self.outcome.error.clone_from(&blocker);
+
+        let spec = self.cluster.spec.security.clone().unwrap_or_default();
+        let days = certificate_days(spec.cluster_ca.as_ref());
+        let cluster_secret = self.secret(super::cluster_ca_secret_name(&self.key.name)).await?;
+        let client_secret = self.secret(super::client_ca_secret_name(&self.key.name)).await?;
+        let other = client_secret.state()?;
+        let mut cluster_ca =
+            self.ensure_ca("cluster", spec.cluster_ca, cluster_secret, other.as_ref()).await?;
+        let mut client_ca = self
+            .ensure_ca("client", spec.client_ca, client_secret, Some(&cluster_ca.state))
+            .await?;
+
+        let cas = [&cluster_ca.state, &client_ca.state];
+        let mut tls = BrokerTls::derive(stored.as_ref(), cas, &self.deployment, days, self.now_ms)?;
+        if stored.is_none() {
+            self.recover_phases(&mut tls);
+        }
+        let wants_tls = wants_tls.unwrap_or(tls.has_internal_tls());
+        self.outcome.status.cluster_ca = Some(cluster_ca.state.status());
+        self.outcome.status.client_ca = Some(client_ca.state.status());
+        // Reports say nothing about content that brokers have not been given yet.
+        if let Some(written) = secret.stored.as_ref().filter(|_| stored.as_ref() == Some(&tls)) {
+            self.platform.refresh_mounts(self.cluster, &written.version).await?;
+            self.replace_cas(&mut cluster_ca, &mut client_ca, &tls).await?;
+        } else if cas.iter().any(|ca| ca.phase() != AuthorityPhase::Stable) {
+            self.outcome.progress.push("distributing certificates".to_owned());
+        }
+        tls.internal = self.next_internal_phase(&tls, wants_tls).await?;
+        tls.authorizer = self.next_authorizer_step(&tls).await?;
+        self.outcome.has_written |= secret.save(&tls, tls.files()).await?;
+        self.activate(Some(&tls), blocker.as_ref());
+        Ok(())
+    }
+
+    async fn secret(&self, name: String) -> Result<OwnedSecret<'a>, PlatformError> {
+        OwnedSecret::read(self.platform, Kind::Cluster, &self.cluster.metadata, name).await
+    }
+
+    fn activate(&mut self, tls: Option<&BrokerTls>, blocker: Option<&PlatformError>) {
+        let missing =
+            tls.is_none().then(|| "the brokers' certificates have not been issued".to_owned());
+        let blocked = blocker.map(ToString::to_string).or(missing);
+        if let Some(tls) = tls {
+            self.outcome.status.internal = tls.internal;
+            self.outcome.status.authorization = tls.authorizer == Authorizer::Enforced;
+        }
+        self.platform.activate(self.cluster, Active { tls: tls.cloned().map(Rc::new), blocked });
+    }
+
+    /// A pod would not start without the Secrets that its listeners refer to.
+    async fn check_referenced_secrets(&self) -> Result<(), PlatformError> {
+        for (name, keys) in settings::referenced_secrets(&self.cluster.spec) {
+            let secret = secret::referenced(self.platform, &self.key.namespace, name).await?;
+            for key in keys {
+                let value = secret.require(key)?;
+                if key.ends_with(".crt")
+                    && let Err(error) = auth::Certificate::parse_pem(value.as_bytes())
+                {
+                    return Err(secret.invalid(format!("{key}: {error}")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Brokers that predate security would not start with its settings.
+    async fn check_version(
+        &mut self,
+        has_secret: bool,
+        wants_tls: Option<bool>,
+    ) -> Result<(), PlatformError> {
+        if self.deployment.changes_image || (has_secret && wants_tls != Some(true)) {
+            return Ok(());
+        }
+        let is_old = |report: &Result<_, _>| matches!(report, Err(ReportError::Unsupported));
+        match self.reports().await?.iter().find(|(_, report)| is_old(report)) {
+            Some((pod, _)) => Err(PlatformError::Invalid(format!(
+                "{pod} runs a version without TLS or authentication; hint: `kubectl klamm upgrade`"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Deleting the brokers' Secret must not reopen a secured cluster.
+    fn recover_phases(&self, tls: &mut BrokerTls) {
+        tls.internal = match self.outcome.status.internal {
+            InternalPhase::Plaintext if self.deployment.has_internal_tls => {
+                InternalPhase::Requiring
+            }
+            phase => phase,
+        };
+        if tls.internal >= InternalPhase::Requiring {
+            tls.authorizer = Authorizer::Configured;
+        }
+    }
+
+    /// Creates a CA or starts its replacement. A problem with the user's CA does not stop renewals from the current one.
+    async fn ensure_ca(
+        &mut self,
+        role: &'static str,
+        spec: Option<CertificateAuthority>,
+        mut secret: OwnedSecret<'a>,
+        other: Option<&Authority>,
+    ) -> Result<StoredCa<'a>, PlatformError> {
+        let spec = spec.unwrap_or_default();
+        let source = self.import_ca(&spec, other).await.map(|imported| Source {
+            role,
+            spec: &spec,
+            imported,
+        });
+        let mut state = match (secret.state::<Authority>()?, source) {
+            (None, source) => Authority::create(&source?, self.now_ms)?,
+            (Some(mut state), Ok(source)) => {
+                state.start_replacement(&source, self.now_ms)?;
+                state
+            }
+            (Some(state), Err(error)) => {
+                self.outcome.error = Some(error);
+                state
+            }
+        };
+        if let Some(name) = &spec.secret_name
+            && state.phase() == AuthorityPhase::Stable
+            && state.signer.not_after_ms - self.now_ms < EXPIRY_NOTICE_MS
+        {
+            let at = rfc3339(state.signer.not_after_ms);
+            self.outcome.deferred.push(format!("the {role} CA in Secret {name} expires at {at}"));
+        }
+        state.ledger.remove_expired(self.now_ms);
+        self.outcome.has_written |= secret.save(&state, state.files()).await?;
+        Ok(StoredCa { role, spec, secret, state })
+    }
+
+    async fn import_ca(
+        &self,
+        spec: &CertificateAuthority,
+        other: Option<&Authority>,
+    ) -> Result<Option<KeyPair>, PlatformError> {
+        let Some(name) = &spec.secret_name else { return Ok(None) };
+        let secret = secret::referenced(self.platform, &self.key.namespace, name).await?;
+        let ca = KeyPair::import_ca(&secret, self.now_ms)?;
+        let is_above = |upper: &KeyPair, lower: &KeyPair| {
+            lower.full_chain().contains(upper.certificate.trim())
+        };
+        let is_related = |it: &KeyPair| it.key == ca.key || is_above(it, &ca) || is_above(&ca, it);
+        if other.into_iter().flat_map(Authority::trusted).any(is_related) {
+            return Err(secret.invalid(
+                "the cluster CA and the client CA must differ, and neither may sign the other: \
+                 Users could otherwise act as brokers",
+            ));
+        }
+        Ok(Some(ca))
+    }
+
+    async fn replace_cas(
+        &mut self,
+        cluster_ca: &mut StoredCa<'_>,
+        client_ca: &mut StoredCa<'_>,
+        tls: &BrokerTls,
+    ) -> Result<(), PlatformError> {
+        let listeners = &self.cluster.spec.listeners;
+        // Applications must trust a new cluster CA before it signs.
+        let is_used = listeners.iter().any(|it| it.tls && it.certificate_secret_name.is_none());
+        let awaited = self.outdated_user(|user| {
+            let known = user.status.as_ref().and_then(|it| it.cluster_ca.as_ref());
+            known.is_some_and(|it| *it != cluster_ca.state.newest().sha256)
+        });
+        self.replace_ca(cluster_ca, tls, AuthorityPhase::Trusting, is_used, awaited).await?;
+
+        // They must load their new certificates before the old client CA is dropped.
+        let is_used =
+            listeners.iter().any(|it| it.authentication_type() == Some(AuthenticationType::Tls));
+        let state = &client_ca.state;
+        let awaited = self.outdated_user(|user| {
+            state.phase() == AuthorityPhase::Reissuing
+                && user.spec.authentication.type_ == CredentialType::Tls
+                && !state.ledger.has_certificate(&user.username(), &state.signer.sha256)
+        });
+
+        self.replace_ca(client_ca, tls, AuthorityPhase::Reissuing, is_used, awaited).await
+    }
+
+    /// A User that has a problem of its own holds up no replacement.
+    fn outdated_user(&self, is_outdated: impl Fn(&User) -> bool) -> Option<String> {
+        let healthy = [UserReason::InSync, UserReason::GrantExceeded, UserReason::ClusterNotReady];
+        let has_secret = |user: &User| {
+            user.status
+                .as_ref()
+                .is_some_and(|it| it.principal.is_some() && it.secret_name.is_some())
+        };
+        let is_healthy =
+            |user: &User| healthy.iter().any(|it| ready_reason(user) == Some(it.as_str()));
+        let found =
+            self.users.iter().find(|it| has_secret(it) && is_healthy(it) && is_outdated(it))?;
+        Some(format!("waiting to update the Secret of {}", found.principal()))
+    }
+
+    async fn replace_ca(
+        &mut self,
+        ca: &mut StoredCa<'_>,
+        tls: &BrokerTls,
+        overlap_phase: AuthorityPhase,
+        is_used: bool,
+        awaited: Option<String>,
+    ) -> Result<(), PlatformError> {
+        let phase = ca.state.phase();
+        if phase == AuthorityPhase::Stable {
+            return Ok(());
+        }
+        let default_ms = if is_used { OVERLAP_DEFAULT_MS } else { 0 };
+        let overlap_ms =
+            ca.spec.overlap.as_ref().and_then(|it| it.millis().ok()).unwrap_or(default_ms);
+        let end_ms = ca.state.phase_end_ms(if phase == overlap_phase { overlap_ms } else { 0 });
+        let title = format!("replacing the {} CA ({phase:?})", ca.role);
+        // Once the old CA has expired there are no connections to protect, and brokers may be unable to start.
+        if self.now_ms < ca.state.oldest().not_after_ms {
+            let Some(end_ms) = end_ms else {
+                ca.state.distributed_ms = awaited.is_none().then_some(self.now_ms);
+                self.note_progress(&title, awaited);
+                self.outcome.has_written |= ca.secret.save(&ca.state, ca.state.files()).await?;
+                return Ok(());
+            };
+            if end_ms - self.now_ms > PHASE_MIN_MS {
+                let end = rfc3339(end_ms);
+                self.outcome
+                    .deferred
+                    .push(format!("{title}: applications must reload their Secrets by {end}"));
+                return Ok(());
+            }
+            let waiting = self.lagging_broker(tls).await?;
+            if waiting.is_some() || self.now_ms < end_ms {
+                self.note_progress(&title, waiting);
+                return Ok(());
+            }
+        }
+        ca.state.advance();
+        self.note_progress(&title, None);
+        self.outcome.has_written |= ca.secret.save(&ca.state, ca.state.files()).await?;
+        Ok(())
+    }
+
+    /// Brokers in neighboring phases can talk to each other, so a phase changes only when all have reached it.
+    async fn next_internal_phase(
+        &mut self,
+        tls: &BrokerTls,
+        wants_tls: bool,
+    ) -> Result<InternalPhase, PlatformError> {
+        use InternalPhase::{Accepting, Connecting, MutualTls, Plaintext, Requiring};
+        let target = if wants_tls { MutualTls } else { Plaintext };
+        if tls.internal == target || self.deployment.starts_together {
+            return Ok(target);
+        }
+        let (next, waiting) = match (tls.internal, wants_tls) {
+            (Plaintext, _) => (Accepting, None),
+            (Accepting, true) => (Connecting, self.lagging_broker(tls).await?),
+            (Connecting, true) => (Requiring, self.lagging_broker(tls).await?),
+            (Requiring | MutualTls, true) => (MutualTls, self.lagging_broker(tls).await?),
+            (Requiring | MutualTls, false) => (Connecting, None),
+            (Connecting, false) => (Accepting, self.lagging_broker(tls).await?),
+            (Accepting, false) => {
+                // This also cancels a migration whose first restart failed.
+                let may_use_tls = |report: &Result<BrokerReport, _>| match report {
+                    Ok(report) => !report.uses_plaintext(),
+                    Err(error) => matches!(error, ReportError::Failed(_)),
+                };
+                let found = self.reports().await?.iter().find(|(_, it)| may_use_tls(it));
+                (
+                    Plaintext,
+                    found.map(|(pod, _)| format!("waiting for {pod} to connect in plaintext")),
+                )
+            }
+        };
+        let phase = if waiting.is_some() { tls.internal } else { next };
+        self.note_progress(
+            if wants_tls { "enabling internal TLS" } else { "disabling internal TLS" },
+            waiting,
+        );
+        Ok(phase)
+    }
+
+    async fn next_authorizer_step(&mut self, tls: &BrokerTls) -> Result<Authorizer, PlatformError> {
+        const TITLE: &str = "enabling authorization";
+        if self.cluster.spec.authorization.is_none() {
+            return Ok(Authorizer::Disabled);
+        }
+        if self.deployment.starts_together || tls.authorizer == Authorizer::Enforced {
+            return Ok(Authorizer::Enforced);
+        }
+        if tls.internal != InternalPhase::MutualTls {
+            return Ok(tls.authorizer);
+        }
+        let (next, waiting) = if tls.authorizer == Authorizer::Configured {
+            let lag =
+                |it: &BrokerReport| (!it.authorization).then_some("it has not been restarted");
+            (Authorizer::Enforced, first_lag(self.reports().await?, lag))
+        } else {
+            // Running clients would be denied if their ACLs did not exist yet.
+            let is_supported = match self.platform.admin_client(&self.key) {
+                Ok(admin) => crate::user::is_supported(&admin).await.map_err(|it| it.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            if is_supported == Ok(false) {
+                self.outcome.deferred.push(format!("{TITLE}: {}", crate::user::UPGRADE_REQUIRED));
+                return Ok(tls.authorizer);
+            }
+            let awaited = self.users.iter().find(|user| is_awaited(user));
+            let awaited = awaited.map(|it| format!("waiting for the ACLs of {}", it.principal()));
+            (Authorizer::Configured, is_supported.err().or(awaited))
+        };
+        let step = if waiting.is_some() { tls.authorizer } else { next };
+        self.note_progress(TITLE, waiting);
+        Ok(step)
+    }
+
+    fn note_progress(&mut self, title: &str, waiting: Option<String>) {
+        self.outcome
+            .progress
+            .push(waiting.map_or_else(|| title.to_owned(), |it| format!("{title}: {it}")));
+    }
+
+    async fn reports(&mut self) -> Result<&Reports, PlatformError> {
+        if self.reports.is_none() && !self.deployment.starts_together {
+            self.reports = Some(self.platform.reports(self.cluster).await?);
+        }
+        Ok(self.reports.get_or_insert_default())
+    }
+
+    async fn lagging_broker(&mut self, tls: &BrokerTls) -> Result<Option<String>, PlatformError> {
+        let spec = &self.cluster.spec;
+        Ok(first_lag(self.reports().await?, |report| report.lag(tls, spec)))
+    }
+}
+
+fn first_lag(
+    reports: &Reports,
+    lag: impl Fn(&BrokerReport) -> Option<&'static str>,
+) -> Option<String> {
+    reports.iter().find_map(|(pod, report)| match report {
+        Ok(report) => lag(report).map(|why| format!("waiting for {pod}: {why}")),
+        Err(error) => Some(format!("waiting for {pod}: {error}")),
+    })
+}
+
+fn ready_reason(user: &User) -> Option<&str> {
+    Some(&conditions::get(&user.status.as_ref()?.conditions, READY)?.reason)
+}
+
+/// Whether a User's ACLs are about to be created. Other namespaces get no access before authorization is enforced.
+fn is_awaited(user: &User) -> bool {
+    let pending = [UserReason::Syncing, UserReason::ClusterNotReady, UserReason::UpgradeRequired];
+    let is_observed =
+        user.status.as_ref().is_some_and(|it| it.observed_generation == user.metadata.generation);
+    user.foreign_namespace().is_none()
+        && (!is_observed || pending.iter().any(|it| ready_reason(user) == Some(it.as_str())))
+}

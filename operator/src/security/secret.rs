@@ -1,0 +1,141 @@
+//! Secrets, and the ownership check that precedes every write. Nothing here implements `Debug` for their data.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crds::{Key, Kind};
+use kube::core::ObjectMeta;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::SecurityPlatform;
+use crate::platform::PlatformError;
+
+/// The key under which the operator keeps its state. The other keys are derived from it.
+const STATE: &str = "state.json";
+
+/// The text values of a Secret.
+pub(crate) type Data = BTreeMap<String, String>;
+
+/// A Kubernetes Secret, or a directory under `klamm up`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Secret {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its values, without those that are not text.
+    pub data: BTreeMap<String, String>,
+    /// The resource that the operator created it for.
+    pub owner: Option<Owner>,
+    /// Changes with every write.
+    pub version: String,
+}
+
+/// The resource that a Secret belongs to, in the same namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owner {
+    /// Its kind.
+    pub kind: String,
+    /// Its name.
+    pub name: String,
+    /// Its uid; `None` if the Secret was orphaned or restored from a backup.
+    pub uid: Option<String>,
+}
+
+impl Secret {
+    pub(crate) fn require(&self, key: &str) -> Result<&str, PlatformError> {
+        let value = self.data.get(key).filter(|value| !value.is_empty());
+        value.map(String::as_str).ok_or_else(|| self.invalid(format!("{key} is missing or empty")))
+    }
+
+    pub(crate) fn invalid(&self, problem: impl std::fmt::Display) -> PlatformError {
+        PlatformError::Invalid(format!("Secret {}/{}: {problem}", self.namespace, self.name))
+    }
+}
+
+/// Reads a Secret that a spec refers to.
+pub(crate) async fn referenced(
+    platform: &dyn SecurityPlatform,
+    namespace: &str,
+    name: &str,
+) -> Result<Rc<Secret>, PlatformError> {
+    platform.read_secret(namespace, name).await?.ok_or_else(|| {
+        let hint = match platform.secret_directory(namespace, name) {
+            Some(directory) => format!("create {directory} with one file per key"),
+            None => "create it, or correct its name".to_owned(),
+        };
+        PlatformError::Invalid(format!("Secret {namespace}/{name} does not exist; hint: {hint}"))
+    })
+}
+
+/// A Secret that belongs to a resource, or does not exist yet.
+pub(crate) struct OwnedSecret<'a> {
+    platform: &'a dyn SecurityPlatform,
+    empty: Secret,
+    pub(crate) stored: Option<Rc<Secret>>,
+}
+
+impl<'a> OwnedSecret<'a> {
+    pub(crate) async fn read(
+        platform: &'a dyn SecurityPlatform,
+        kind: Kind,
+        meta: &ObjectMeta,
+        name: String,
+    ) -> Result<Self, PlatformError> {
+        let Key { namespace, name: owner_name, .. } = crds::resource::key(kind, meta);
+        let owner = Owner { kind: kind.to_string(), name: owner_name, uid: meta.uid.clone() };
+        let stored = platform.read_secret(&namespace, &name).await?;
+        if let Some(error) = stored.as_ref().and_then(|it| ownership_error(it, &owner)) {
+            platform.forget_secret(&namespace, &name);
+            return Err(error);
+        }
+        Ok(Self {
+            platform,
+            empty: Secret { namespace, name, owner: Some(owner), ..Secret::default() },
+            stored,
+        })
+    }
+
+    pub(crate) fn state<T: DeserializeOwned>(&self) -> Result<Option<T>, PlatformError> {
+        let Some(secret) = &self.stored else { return Ok(None) };
+        // The parser's error could quote a key.
+        let state = secret.data.get(STATE).and_then(|text| serde_json::from_str(text).ok());
+        state.map(Some).ok_or_else(|| {
+            secret.invalid(format!("{STATE} is damaged; hint: restore the Secret, or delete it"))
+        })
+    }
+
+    /// Stores `state` and the `files` derived from it. Returns whether anything changed.
+    pub(crate) async fn save(
+        &mut self,
+        state: &impl Serialize,
+        mut files: Data,
+    ) -> Result<bool, PlatformError> {
+        let state = serde_json::to_string(state).expect("the state has only string keys");
+        files.insert(STATE.to_owned(), state);
+        let previous = self.stored.as_deref();
+        if previous.is_some_and(|it| it.data == files && it.owner == self.empty.owner) {
+            return Ok(false);
+        }
+        self.platform.write_secret(Secret { data: files, ..self.empty.clone() }, previous).await?;
+        self.stored = self.platform.read_secret(&self.empty.namespace, &self.empty.name).await?;
+        Ok(true)
+    }
+}
+
+fn ownership_error(secret: &Secret, owner: &Owner) -> Option<PlatformError> {
+    let Owner { kind, name, uid } = owner;
+    match secret.owner.as_ref().filter(|it| it.kind == *kind && it.name == *name) {
+        None => Some(secret.invalid(format!(
+            "it exists and does not belong to {kind} {name}; hint: remove it, or use another name"
+        ))),
+        Some(found) if found.uid.is_some() && found.uid != *uid => {
+            Some(PlatformError::Failed(format!(
+                "Secret {} belongs to an earlier {kind} of this name and is being removed",
+                secret.name
+            )))
+        }
+        Some(_) => None,
+    }
+}

@@ -1,0 +1,130 @@
+//! The ACLs and quotas that a User gets. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::security::NamespaceGrant;
+use crds::user::{AclOperation, AclResource, Quotas, UserReason, UserSpec};
+
+use super::Problem;
+
+/// The quotas that a User manages.
+pub(super) const QUOTA_KEYS: [&str; 3] =
+    ["producer_byte_rate", "consumer_byte_rate", "request_percentage"];
+
+/// One ACL of the User's principal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Acl {
+    pub(super) resource: AclResource,
+    pub(super) name: String,
+    pub(super) is_prefix: bool,
+    pub(super) operation: AclOperation,
+    pub(super) is_denied: bool,
+    pub(super) host: String,
+}
+
+/// What a principal may do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Access {
+    pub(super) acls: BTreeSet<Acl>,
+    pub(super) quotas: BTreeMap<&'static str, i64>,
+    /// Why this is less than the spec asks for. The rest applies regardless, so that no spec can
+    /// keep rights that the Cluster has withdrawn.
+    pub(crate) problem: Option<Problem>,
+}
+
+impl Access {
+    pub(super) fn of(spec: &UserSpec, grant: Option<&NamespaceGrant>) -> Self {
+        let mut access =
+            Self { acls: acls(spec), quotas: quotas(spec.quotas.as_ref()), problem: None };
+        let Some(grant) = grant else { return access };
+        let mut excess = Vec::new();
+        access.acls.retain(|acl| {
+            let is_permitted = is_permitted(acl, grant);
+            if !is_permitted {
+                let star = if acl.is_prefix { "*" } else { "" };
+                excess
+                    .push(format!("{:?} on {:?} {}{star}", acl.operation, acl.resource, acl.name));
+            }
+            is_permitted
+        });
+        for (key, limit) in quotas(grant.quotas.as_ref()) {
+            let value = access.quotas.entry(key).or_insert(limit);
+            if *value > limit {
+                *value = limit;
+                excess.push(format!("{key} above {limit}"));
+            }
+        }
+        excess.truncate(5);
+        access.problem = (!excess.is_empty()).then(|| {
+            let hint = "see the Cluster's spec.authorization.namespaces";
+            let message = format!(
+                "namespace {} may not grant {}; hint: {hint}",
+                grant.name,
+                excess.join(", ")
+            );
+            Problem::new(UserReason::GrantExceeded, message)
+        });
+        access
+    }
+}
+
+fn acls(spec: &UserSpec) -> BTreeSet<Acl> {
+    let mut acls = BTreeSet::new();
+    let mut allow = |resource, patterns: &[String], operation| {
+        for pattern in patterns {
+            // A lone `*` is Kafka's literal wildcard.
+            let prefix = pattern.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+            acls.extend([operation, AclOperation::Describe].map(|operation| Acl {
+                resource,
+                name: prefix.unwrap_or(pattern).to_owned(),
+                is_prefix: prefix.is_some(),
+                operation,
+                is_denied: false,
+                host: "*".to_owned(),
+            }));
+        }
+    };
+    if let Some(producer) = &spec.producer {
+        allow(AclResource::Topic, &producer.topics, AclOperation::Write);
+        allow(AclResource::TransactionalId, &producer.transactional_ids, AclOperation::Write);
+    }
+    if let Some(consumer) = &spec.consumer {
+        allow(AclResource::Topic, &consumer.topics, AclOperation::Read);
+        allow(AclResource::Group, &consumer.groups, AclOperation::Read);
+    }
+    for rule in &spec.acls {
+        acls.extend(rule.operations.iter().map(|operation| Acl {
+            resource: rule.resource,
+            name: rule.name.as_deref().unwrap_or("kafka-cluster").to_owned(),
+            is_prefix: rule.prefix && rule.resource != AclResource::Cluster,
+            operation: *operation,
+            is_denied: rule.deny,
+            host: rule.host.as_deref().unwrap_or("*").to_owned(),
+        }));
+    }
+    acls
+}
+
+/// Rates are clamped to what brokers accept, so that an extreme value cannot leave a User without its quota.
+fn quotas(quotas: Option<&Quotas>) -> BTreeMap<&'static str, i64> {
+    const RATE_MAX: i64 = 1 << 53;
+    let Some(quotas) = quotas else { return BTreeMap::new() };
+    let [produce, fetch] = [&quotas.producer_byte_rate, &quotas.consumer_byte_rate]
+        .map(|rate| Some(rate.as_ref()?.bytes().unwrap_or(RATE_MAX).clamp(1, RATE_MAX)));
+    let values = [produce, fetch, quotas.request_percentage.map(i64::from)];
+    QUOTA_KEYS.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect()
+}
+
+fn is_permitted(acl: &Acl, grant: &NamespaceGrant) -> bool {
+    use AclOperation::{Describe, DescribeConfigs, Read};
+    let covers = |pattern: &String| match pattern.strip_suffix('*') {
+        Some("") => true,
+        Some(prefix) => acl.name != "*" && acl.name.starts_with(prefix),
+        None => !acl.is_prefix && acl.name == *pattern,
+    };
+    let is_read = acl.resource == AclResource::Topic
+        && matches!(acl.operation, Read | Describe | DescribeConfigs);
+    acl.is_denied
+        || (acl.resource != AclResource::Cluster && grant.resources.iter().any(covers))
+        || (is_read && grant.read_topics.iter().any(covers))
+}

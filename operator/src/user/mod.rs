@@ -1,0 +1,48 @@
+//! The User: one principal's credential, ACLs and quotas.
+//!
+//! `plan` decides, within the limits that `access` applies to other namespaces. `credential` keeps the Secret, whose
+//! client settings come from `client_files`, and `brokers` updates the cluster.
+
+use crds::user::UserReason;
+
+use crate::platform::PlatformError;
+
+mod access;
+pub(crate) mod brokers;
+mod client_files;
+pub(crate) mod credential;
+mod plan;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use access::Access;
+pub(crate) use brokers::is_supported;
+pub(crate) use plan::{Plan, plan};
+pub(crate) use status::set_conditions;
+
+pub(crate) const UPGRADE_REQUIRED: &str = "Users and ACLs need feature level 4; hint: upgrade the \
+    brokers, then wait for spec.upgrade.finalizeAfter or run `klamm cluster finalize`";
+
+/// Why a User is not as declared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Problem {
+    pub(crate) reason: UserReason,
+    pub(crate) message: String,
+}
+
+impl Problem {
+    pub(crate) fn new(reason: UserReason, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+}
+
+impl From<PlatformError> for Problem {
+    fn from(error: PlatformError) -> Self {
+        match error {
+            PlatformError::Forbidden(message) => Self::new(UserReason::Forbidden, message),
+            PlatformError::Invalid(message) => Self::new(UserReason::InvalidSpec, message),
+            PlatformError::Failed(message) => Self::new(UserReason::StepFailed, message),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Decides what happens to a User. Pure.
+
+use crds::security::NamespaceGrant;
+use crds::user::{CredentialType, UserReason};
+use crds::{Cluster, Key, Kind, User};
+
+use super::{Access, Problem};
+
+/// The longest common name of a certificate.
+const COMMON_NAME_MAX: usize = 64;
+
+/// What to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Plan {
+    /// Record the principal in the status first, so that a deletion knows to revoke it.
+    Claim,
+    /// Make the credential, ACLs and quotas match.
+    Sync(Access),
+    /// Remove whatever the User was given, and report why.
+    Revoke(Problem),
+    /// Change nothing, and give up any claim.
+    Refuse(Problem),
+    /// Let the resource go.
+    Delete { must_revoke: bool },
+}
+
+/// `users` are all Users of the Cluster.
+pub(crate) fn plan<'a>(
+    user: &User,
+    cluster: &Cluster,
+    users: impl Iterator<Item = &'a User>,
+) -> Plan {
+    let principal = user.principal();
+    let rivals = users
+        .filter(|it| it.principal() == principal && (has_claim(it) || admit(it, cluster).is_ok()));
+    let holder = rivals.map(rank).min().filter(|first| *first < rank(user));
+    let is_holder = has_claim(user) && holder.is_none();
+    if user.metadata.deletion_timestamp.is_some() {
+        return Plan::Delete { must_revoke: is_holder };
+    }
+    match (admit(user, cluster), holder) {
+        (Err(problem), _) if is_holder => Plan::Revoke(problem),
+        (Err(problem), _) => Plan::Refuse(problem),
+        (Ok(_), Some((.., other))) => Plan::Refuse(Problem::new(
+            UserReason::Conflict,
+            format!("{principal} belongs to {other}; hint: delete one of the two resources"),
+        )),
+        (Ok(grant), None) if is_holder => Plan::Sync(Access::of(&user.spec, grant)),
+        // Without ACLs, a credential would give full access.
+        (Ok(Some(_)), None) if !enforces_acls(cluster) => Plan::Refuse(Problem::new(
+            UserReason::ClusterNotReady,
+            "the Cluster does not enforce ACLs yet",
+        )),
+        (Ok(_), None) => Plan::Claim,
+    }
+}
+
+fn enforces_acls(cluster: &Cluster) -> bool {
+    cluster.status.as_ref().and_then(|it| it.security.as_ref()).is_some_and(|it| it.authorization)
+}
+
+fn has_claim(user: &User) -> bool {
+    user.status.as_ref().is_some_and(|status| status.principal.is_some())
+}
+
+/// The holder of a claim comes first, then the older resource.
+fn rank(user: &User) -> (bool, Option<i64>, Key) {
+    let created = user.metadata.creation_timestamp.as_ref().map(|it| it.0.as_millisecond());
+    (!has_claim(user), created, crds::resource::key(Kind::User, &user.metadata))
+}
+
+/// Checks that the User may exist, and returns the limits of its namespace if it has any.
+fn admit<'a>(user: &User, cluster: &'a Cluster) -> Result<Option<&'a NamespaceGrant>, Problem> {
+    if let Some(why) = invalid_name(user) {
+        let message = format!(
+            "the user name {:?} {why}; hint: recreate the User with another spec.username",
+            user.username()
+        );
+        return Err(Problem::new(UserReason::InvalidSpec, message));
+    }
+    let Some(namespace) = user.foreign_namespace() else { return Ok(None) };
+    let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
+    let authorization = cluster.spec.authorization.as_ref();
+    let grant = authorization.and_then(|it| it.namespaces.iter().find(|it| it.name == namespace));
+    let message =
+        if grant.is_none() || !cluster.spec.allowed_namespaces.allows(namespace, &key.namespace) {
+            format!(
+                "{key} does not accept Users from namespace {namespace}; hint: add it to the \
+             Cluster's spec.allowedNamespaces and spec.authorization.namespaces"
+            )
+        } else if authorization.is_some_and(|it| it.super_users.contains(&user.principal())) {
+            format!(
+                "{} is a super user, and must be declared in namespace {}",
+                user.principal(),
+                key.namespace
+            )
+        } else {
+            return Ok(grant);
+        };
+    Err(Problem::new(UserReason::NamespaceNotAllowed, message))
+}
+
+fn invalid_name(user: &User) -> Option<&'static str> {
+    let name = user.username();
+    let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._@-".contains(&it));
+    match user.spec.authentication.type_ {
+        _ if name.contains(char::is_control) => Some("contains a control character"),
+        _ if ["*", "klamm-broker", "klamm-operator"].contains(&name.as_str()) => {
+            Some("is reserved")
+        }
+        CredentialType::External => None,
+        _ if name == "ANONYMOUS" => Some("is reserved"),
+        _ if !is_plain => Some("may contain only letters, digits and ._@-"),
+        CredentialType::Tls if name.len() > COMMON_NAME_MAX => {
+            Some("exceeds the 64 characters that a certificate allows")
+        }
+        CredentialType::Tls | CredentialType::Scram => None,
+    }
+}

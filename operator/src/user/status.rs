@@ -1,0 +1,38 @@
+//! The conditions of a User. Pure.
+
+use crds::conditions::{self, READY, RECONCILING, STALLED};
+use crds::user::UserReason;
+use crds::{Condition, UserStatus};
+
+use crate::now::Now;
+
+pub(crate) fn set_conditions(status: &mut UserStatus, reason: UserReason, message: &str, now: Now) {
+    use UserReason as R;
+    let active = match reason {
+        R::InSync => READY,
+        R::Syncing | R::ClusterNotReady | R::StepFailed => RECONCILING,
+        R::ClusterNotFound
+        | R::UpgradeRequired
+        | R::NamespaceNotAllowed
+        | R::GrantExceeded
+        | R::ListenerNotFound
+        | R::InvalidSpec
+        | R::Conflict
+        | R::Forbidden => STALLED,
+    };
+    for type_ in [READY, RECONCILING, STALLED] {
+        if type_ != READY && type_ != active {
+            conditions::clear(&mut status.conditions, type_);
+            continue;
+        }
+        let condition = Condition {
+            type_: type_.to_owned(),
+            status: (type_ == active).into(),
+            reason: reason.as_str().to_owned(),
+            message: message.chars().take(1024).collect(),
+            observed_generation: status.observed_generation,
+            last_transition_time: now.rfc3339(),
+        };
+        conditions::set(&mut status.conditions, condition);
+    }
+}
