@@ -5,7 +5,9 @@ resources:
   - crds/clusters.yaml
   - crds/consumergroups.yaml
   - crds/deletion-protection.yaml
+  - crds/roles.yaml
   - crds/topics.yaml
   - crds/users.yaml
+  - crds/validation.yaml
   - operator/namespace.yaml
   - operator/operator.yaml

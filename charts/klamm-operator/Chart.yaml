@@ -1,6 +1,6 @@
 apiVersion: v2
 name: klamm-operator
-description: Kubernetes operator for Klamm, a Kafka-compatible event streaming platform. Install klamm-crds first.
+description: Kubernetes operator for Klamm, a Kafka-compatible event streaming platform. Set crds.enabled=true, or install klamm-crds first.
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -1,11 +1,18 @@
+# -- For the `condition` of a parent chart. This chart does not read it
+enabled: true
+crds:
+  # -- Also install everything in the `klamm-crds` chart. Leave this off if that chart or another release installs it
+  enabled: false
 image:
   # -- Image repository for the operator and the brokers
   repository: klamm
   # -- Image tag. Defaults to the chart's appVersion
   tag: ""
+  # -- Image digest, as `sha256:...`. It takes precedence over the tag
+  digest: ""
   # -- Image pull policy
   pullPolicy: IfNotPresent
-# -- Names of image pull Secrets
+# -- Image pull Secrets, each as `NAME` or `{name: NAME}`. New Clusters use Secrets of the same names in their own namespace
 imagePullSecrets: []
 # -- Number of operator replicas. One is elected leader and the others stand by
 replicas: 1
@@ -21,6 +28,11 @@ resources:
   requests: {cpu: 50m, memory: 32Mi}
   # Allow about 11 MiB per 1,000 Topics. If the limit is too low, the operator is repeatedly OOM-killed.
   limits: {memory: 512Mi}
+# -- Additional environment variables of the operator, as in a container
+extraEnv: []
+podDisruptionBudget:
+  # -- Allow only one operator replica to be evicted at a time
+  enabled: false
 serviceAccount:
   # -- Annotations of the service account
   annotations: {}

@@ -1,6 +1,7 @@
 //! Logs: to standard error, as text or as JSON lines, filtered by `KLAMM_LOG`.
 
 use std::io::{self, IsTerminal};
+use std::sync::OnceLock;
 
 use clap::ValueEnum;
 use tracing_subscriber::EnvFilter;
@@ -15,6 +16,16 @@ pub(crate) enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
+}
+
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+/// Reports a step of a server's startup or shutdown: as a plain line, or as a log entry if logs are JSON.
+pub(crate) fn announce(text: impl std::fmt::Display) {
+    match FORMAT.get() {
+        Some(LogFormat::Json) => tracing::info!("{text}"),
+        _ => crate::output::note(text),
+    }
 }
 
 /// Starts logging. `KLAMM_LOG` (`info`, `debug`, `broker=debug,info`, …) wins over `default`.
@@ -32,6 +43,7 @@ pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
         .with_env_filter(filter)
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal());
+    FORMAT.get_or_init(|| format);
     let started = match format {
         LogFormat::Text => builder.with_target(false).try_init(),
         LogFormat::Json => builder.json().flatten_event(true).try_init(),

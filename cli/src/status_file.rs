@@ -180,7 +180,11 @@ pub(crate) fn ready(resource: &Resource) -> (String, String, String) {
     let is_settled = ready.status == ConditionStatus::True
         && get(conditions::RECONCILING).is_none()
         && get(conditions::STALLED).is_none();
-    let explained = if is_settled { get(crds::topic::RECORDS_LOST) } else { Some(ready) };
+    let explained = if is_settled {
+        get(crds::topic::RECORDS_LOST).or_else(|| get(crds::topic::CONFIG_LEFTOVER))
+    } else {
+        Some(ready)
+    };
     let message = explained.map_or("", |condition| &condition.message);
     (status.to_owned(), ready.reason.clone(), message.to_owned())
 }

@@ -81,9 +81,11 @@ pub struct ClusterSpec {
     /// The generated NetworkPolicy. See also each listener's `networkPolicyPeers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicy>,
-    /// Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings.
+    /// Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
+    /// numbers or booleans.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "rules::config_schema::<256>")]
+    #[serde(deserialize_with = "crate::scalar::map")]
+    #[schemars(schema_with = "crate::scalar::settings_schema::<256>")]
     pub config: BTreeMap<String, String>,
     /// Rack awareness, which spreads a partition's replicas across zones or regions. Disabled by
     /// default.
@@ -137,6 +139,31 @@ pub struct Storage {
     /// brokers. `Retain` keeps the volume. `Delete` deletes it.
     #[serde(default = "delete")]
     pub on_scale_down: VolumePolicy,
+    /// If true, brokers store their data in an `emptyDir`, and lose it with their pod. For tests.
+    /// Immutable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ephemeral: bool,
+    /// Labels added to the volume claims. Removing one here does not remove it from them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "rules::config_schema::<32>")]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations added to the volume claims. Removing one here does not remove it from them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "rules::config_schema::<32>")]
+    pub annotations: BTreeMap<String, String>,
+}
+
+/// The volumes of one pool.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PoolStorage {
+    /// Storage size per node. Can be increased but not decreased.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<Quantity>,
+    /// StorageClass of the volumes. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub storage_class_name: Option<String>,
 }
 
 fn delete() -> VolumePolicy {
@@ -175,6 +202,9 @@ pub struct NodePool {
     /// Immutable.
     #[serde(default)]
     pub roles: PoolRoles,
+    /// Overrides the Cluster's `storage` for this pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<PoolStorage>,
     /// Pod template overrides for the pool. Defaults to the Cluster's `template`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<Template>,
@@ -342,6 +372,17 @@ impl AllowedNamespaces {
 const DEFAULT_REPLICAS: i32 = 3;
 
 impl ClusterSpec {
+    /// The size and StorageClass of a pool's volumes.
+    pub fn storage_of(&self, pool: Option<&str>) -> (&Quantity, Option<&String>) {
+        let pool = self.node_pools.iter().find(|it| Some(it.name.as_str()) == pool);
+        let own = pool.and_then(|it| it.storage.as_ref());
+        (
+            own.and_then(|it| it.size.as_ref()).unwrap_or(&self.storage.size),
+            own.and_then(|it| it.storage_class_name.as_ref())
+                .or(self.storage.storage_class_name.as_ref()),
+        )
+    }
+
     /// The declared listeners, or the default one.
     pub fn client_listeners(&self) -> Vec<Listener> {
         match self.listeners.as_slice() {
@@ -525,6 +566,9 @@ pub const TIERED_STORAGE_READY: &str = "TieredStorageReady";
 /// Volumes are smaller than `storage.size` says.
 pub const STORAGE_PENDING: &str = "StoragePending";
 
+/// `rack` is set, but a broker has none.
+pub const RACK_UNKNOWN: &str = "RackUnknown";
+
 reasons! {
     /// Why a Cluster is, or is not, `Ready`.
     ClusterReason {
@@ -559,6 +603,10 @@ reasons! {
         NodeLost: "A node is unreachable, and its broker cannot move until the node is confirmed \
                    down.",
         Hibernated: "All brokers are stopped by `spec.hibernated`. Volumes are kept.",
+        PodRejected: "Kubernetes refuses a pod or its volume claim, for example because of a quota.",
+        VolumeUnavailable: "A volume claim cannot be bound.",
+        AddressPending: "A new listener is waiting for its addresses. Other changes proceed.",
+        TopologyLabelMissing: "Kubernetes did not copy a node's zone or region to a broker's pod.",
         Secured: "Every Kafka port authenticates its clients, and ACLs are enforced.",
         Unauthenticated: "A Kafka port accepts clients without credentials.",
         AuthorizationDisabled: "Every authenticated client has full access.",

@@ -13,12 +13,14 @@
 //! | [`conditions`] | conditions in the standard form, shared by all |
 //! | [`quantity`], [`duration`] | `10Gi` and `1h30m` |
 //! | [`rules`] | each cross-field rule once, as CEL and as Rust |
+//! | [`scalar`], [`admission`] | values of several types, and the admission policies that check them |
 //! | [`schema`] | the structural half: types, bounds, patterns, unknown fields |
 //! | [`parse`](mod@parse) | YAML text → resources, with file, line, column and hint in errors |
 //! | [`yaml`](mod@yaml) | the CRDs and their reference page as text |
 //!
 //! What it is not: it talks to no API server and no broker, and it decides nothing.
 
+pub mod admission;
 pub mod cluster;
 pub mod cluster_ref;
 pub mod conditions;
@@ -29,6 +31,7 @@ pub mod parse;
 pub mod quantity;
 pub mod resource;
 pub mod rules;
+pub mod scalar;
 pub mod schema;
 pub mod security;
 pub mod template;

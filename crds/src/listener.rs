@@ -21,7 +21,9 @@ pub struct Listener {
     #[schemars(range(min = 1024, max = 65_535))]
     pub port: i32,
     /// How the listener is exposed. `Internal`: inside Kubernetes only. `NodePort`: on node ports.
-    /// `LoadBalancer`: through one load balancer per broker.
+    /// `LoadBalancer`: through one load balancer per broker. `Ingress` and `TLSRoute`: through
+    /// one port of an ingress controller or Gateway, by TLS passthrough. `ClusterIP`: one Service
+    /// per broker, for your own proxy.
     #[serde(default, rename = "type")]
     pub type_: ListenerType,
     /// Host advertised to external clients; `{id}` is replaced by the broker id. Defaults to the
@@ -29,10 +31,59 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub advertised_host: Option<String>,
-    /// Annotations for the listener's Services, for example to configure load balancers.
+    /// Annotations for the listener's Services, Ingresses or TLSRoutes. One whose value contains
+    /// `{id}` goes only on those of the brokers, with the broker id in its place.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "rules::config_schema::<32>")]
     pub annotations: BTreeMap<String, String>,
+    /// Port advertised for all brokers. Defaults to the node port, to 443 for `Ingress` and
+    /// `TLSRoute`, and otherwise to `port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub advertised_port: Option<i32>,
+    /// External host that leads to any broker. It gets a route, and is in the certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub bootstrap_host: Option<String>,
+    /// Node port of the bootstrap Service. Broker N gets this plus 1 plus N. By default Kubernetes
+    /// assigns them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub node_port: Option<i32>,
+    /// Annotations only for the bootstrap Service or route.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "rules::config_schema::<32>")]
+    pub bootstrap_annotations: BTreeMap<String, String>,
+    /// Annotations only for the brokers' Services or routes; `{id}` is replaced by the broker id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "rules::config_schema::<32>")]
+    pub broker_annotations: BTreeMap<String, String>,
+    /// Overrides for single brokers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
+    pub brokers: Vec<BrokerAddress>,
+    /// CIDR ranges that the load balancers accept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 64),
+        inner(length(max = 64), regex(pattern = r"^[0-9a-fA-F.:]+/[0-9]{1,3}$"))
+    )]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// Load balancer implementation. Kubernetes does not allow changing it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub load_balancer_class: Option<String>,
+    /// `Local` preserves clients' addresses. `Cluster`, the default, accepts traffic on every node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<TrafficPolicy>,
+    /// IngressClass of the Ingresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub ingress_class_name: Option<String>,
+    /// Gateways of the TLSRoutes, as in their `parentRefs`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "crate::template::open_list::<8>")]
+    pub parent_refs: Vec<Value>,
     /// Whether connections are encrypted with TLS. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
@@ -60,7 +111,44 @@ pub struct Listener {
 impl Listener {
     /// The host that the spec sets for a broker, if any.
     pub fn host_of(&self, id: i32) -> Option<String> {
-        Some(self.advertised_host.as_ref()?.replace("{id}", &id.to_string()))
+        let own = self.broker(id).and_then(|it| it.advertised_host.as_ref());
+        Some(own.or(self.advertised_host.as_ref())?.replace("{id}", &id.to_string()))
+    }
+
+    /// The port that clients use for a broker, or for the bootstrap if `id` is `None`. Returns `None` if Kubernetes assigns it.
+    pub fn port_of(&self, id: Option<i32>) -> Option<i32> {
+        let default = match self.type_ {
+            ListenerType::NodePort => self.node_port_of(id),
+            ListenerType::Ingress | ListenerType::TlsRoute => Some(443),
+            ListenerType::Internal | ListenerType::LoadBalancer | ListenerType::ClusterIp => {
+                Some(self.port)
+            }
+        };
+        id.and_then(|id| self.broker(id)?.advertised_port).or(self.advertised_port).or(default)
+    }
+
+    /// The fixed node port of a broker or of the bootstrap.
+    pub fn node_port_of(&self, id: Option<i32>) -> Option<i32> {
+        let own = id.and_then(|id| self.broker(id)?.node_port);
+        own.or_else(|| Some(self.node_port? + id.map_or(0, |id| id + 1)))
+    }
+
+    /// The annotations of a broker or of the bootstrap.
+    pub fn annotations_of(&self, id: Option<i32>) -> BTreeMap<String, String> {
+        let mut all = self.annotations.clone();
+        let Some(id) = id else {
+            all.retain(|_, value| !value.contains("{id}"));
+            all.extend(self.bootstrap_annotations.clone());
+            return all;
+        };
+        all.extend(self.broker_annotations.clone());
+        all.extend(self.broker(id).into_iter().flat_map(|it| it.annotations.clone()));
+        all.values_mut().for_each(|value| *value = value.replace("{id}", &id.to_string()));
+        all
+    }
+
+    fn broker(&self, id: i32) -> Option<&BrokerAddress> {
+        self.brokers.iter().find(|it| it.id == id)
     }
 
     /// The type of credential that clients need, if any.
@@ -90,4 +178,52 @@ pub enum ListenerType {
     NodePort,
     /// Through a load balancer for each broker.
     LoadBalancer,
+    /// Through a Service for each broker, without an external address.
+    #[serde(rename = "ClusterIP")]
+    ClusterIp,
+    /// Through an Ingress for each broker.
+    Ingress,
+    /// Through a Gateway API TLSRoute for each broker.
+    #[serde(rename = "TLSRoute")]
+    TlsRoute,
+}
+
+impl ListenerType {
+    /// Whether the operator creates routes that select a broker by SNI.
+    pub fn is_routed(self) -> bool {
+        matches!(self, Self::Ingress | Self::TlsRoute)
+    }
+}
+
+/// A Service's `externalTrafficPolicy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "Kubernetes' names")]
+pub enum TrafficPolicy {
+    Cluster,
+    Local,
+}
+
+/// How one broker is exposed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BrokerAddress {
+    /// The broker id.
+    #[schemars(range(min = 0))]
+    pub id: i32,
+    /// Its advertised host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub advertised_host: Option<String>,
+    /// Its advertised port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub advertised_port: Option<i32>,
+    /// Its node port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub node_port: Option<i32>,
+    /// Annotations for its Service or route.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "rules::config_schema::<32>")]
+    pub annotations: BTreeMap<String, String>,
 }

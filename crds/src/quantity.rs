@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// An amount of bytes, as text. The text is kept as it was written; [`Quantity::bytes`] reads it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Quantity(pub String);
+pub struct Quantity(#[serde(deserialize_with = "crate::scalar::text")] pub String);
 
 /// A text is not a [`Quantity`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,10 @@ impl JsonSchema for Quantity {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "maxLength": 24, "pattern": PATTERN })
+        json_schema!({
+            "x-kubernetes-int-or-string": true,
+            "maxLength": 24, "pattern": PATTERN, "minimum": 0, "maximum": 999_999_999_999_999_i64,
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::rules::FieldError;
 
 /// The keywords that [`check`] reads, and those that constrain nothing.
-pub const KEYWORDS: [&str; 23] = [
+pub const KEYWORDS: [&str; 24] = [
     "additionalProperties",
     "default",
     "description",
@@ -31,6 +31,7 @@ pub const KEYWORDS: [&str; 23] = [
     "required",
     "title",
     "type",
+    "x-kubernetes-int-or-string",
     "x-kubernetes-list-map-keys",
     "x-kubernetes-list-type",
     "x-kubernetes-preserve-unknown-fields",
@@ -72,7 +73,16 @@ pub fn item_path(path: &str, at: usize) -> String {
 
 fn node(schema: &Value, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
     let Some(schema) = schema.as_object() else { return };
-    let expected = schema.get("type").and_then(Value::as_str).unwrap_or("object");
+    let expected = match (schema.get("type").and_then(Value::as_str), value) {
+        (Some(expected), _) => expected,
+        // A field without a type; see `scalar`.
+        (None, Value::Object(_)) if schema.contains_key("properties") => "object",
+        (None, Value::Number(_)) if schema.contains_key("x-kubernetes-int-or-string") => "integer",
+        (None, Value::Number(_) | Value::Bool(_)) => {
+            return string(schema, &crate::scalar::to_text(value.clone()), path, errors);
+        }
+        (None, _) => "string",
+    };
     match (expected, value) {
         ("object", Value::Object(object)) => fields(schema, object, path, errors),
         ("array", Value::Array(items)) => list(schema, items, path, errors),

@@ -47,10 +47,60 @@ pub struct Template {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
-    /// Names of image pull Secrets.
+    /// Image pull Secrets, each as `NAME` or `{name: NAME}`. Defaults to the operator's at the time
+    /// the Cluster was created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 8), inner(length(min = 1, max = 253)), extend("x-kubernetes-list-type" = "set"))]
+    #[serde(deserialize_with = "crate::scalar::names")]
+    #[schemars(schema_with = "crate::scalar::names_schema")]
     pub image_pull_secrets: Vec<String>,
+    /// Pull policy of the broker image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_pull_policy: Option<PullPolicy>,
+    /// Log filter of the brokers, for example `debug` or `broker=debug,info`. Defaults to `info`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 512),
+        regex(
+            pattern = r"^([a-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([a-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$"
+        )
+    )]
+    pub log_level: Option<String>,
+    /// ServiceAccount of the pods. Its API token is not mounted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+    /// Additional environment variables of the broker, as in a container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "open_list::<128>")]
+    pub env: Vec<Value>,
+    /// Sources of environment variables of the broker, as in a container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "open_list::<16>")]
+    pub env_from: Vec<Value>,
+    /// Additional volumes, as in a Pod spec.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "open_list::<32>")]
+    pub volumes: Vec<Value>,
+    /// Additional mounts of the broker, as in a container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "open_list::<32>")]
+    pub volume_mounts: Vec<Value>,
+    /// Additional containers. They can reach the broker's administrative loopback port.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "open_list::<8>")]
+    pub sidecars: Vec<Value>,
+    /// Init containers, as in a Pod spec.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "open_list::<8>")]
+    pub init_containers: Vec<Value>,
+    /// Merged into the pod's default security context.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "open_object")]
+    pub security_context: Option<Value>,
+    /// Merged into the broker container's default security context.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "open_object")]
+    pub container_security_context: Option<Value>,
     /// How long a broker may take to hand over its leadership before it is killed, in seconds.
     #[serde(default = "grace_default")]
     #[schemars(range(min = 30, max = 86_400))]
@@ -69,9 +119,29 @@ impl Default for Template {
             topology_spread_constraints: Vec::new(),
             priority_class_name: None,
             image_pull_secrets: Vec::new(),
+            image_pull_policy: None,
+            log_level: None,
+            service_account_name: None,
+            env: Vec::new(),
+            env_from: Vec::new(),
+            volumes: Vec::new(),
+            volume_mounts: Vec::new(),
+            sidecars: Vec::new(),
+            init_containers: Vec::new(),
+            security_context: None,
+            container_security_context: None,
             termination_grace_period_seconds: GRACE_DEFAULT,
         }
     }
+}
+
+/// When the kubelet pulls an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_docs, reason = "Kubernetes' names")]
+pub enum PullPolicy {
+    Always,
+    IfNotPresent,
+    Never,
 }
 
 /// CPU and memory, by Kubernetes' names and in its units.
@@ -80,11 +150,13 @@ impl Default for Template {
 pub struct Resources {
     /// Resource requests.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "rules::config_schema::<16>")]
+    #[serde(deserialize_with = "crate::scalar::map")]
+    #[schemars(schema_with = "crate::scalar::resources_schema")]
     pub requests: BTreeMap<String, String>,
     /// Resource limits. Brokers size their buffers and caches from the memory limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "rules::config_schema::<16>")]
+    #[serde(deserialize_with = "crate::scalar::map")]
+    #[schemars(schema_with = "crate::scalar::resources_schema")]
     pub limits: BTreeMap<String, String>,
 }
 

@@ -78,16 +78,19 @@ pub struct TopicSpec {
     /// disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
-    /// Topic settings by their Kafka names, for example `segment.bytes`. Values are strings. A
+    /// Topic settings by their Kafka names, for example `segment.bytes`. Values are strings,
+    /// numbers or booleans. A
     /// setting that has its own field must not be set in both places.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "rules::config_schema::<128>")]
+    #[serde(deserialize_with = "crate::scalar::map")]
+    #[schemars(schema_with = "crate::scalar::settings_schema::<128>")]
     pub config: BTreeMap<String, String>,
     /// Names of settings that the operator never changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
     pub unmanaged_config: Vec<String>,
-    /// How to treat topic settings that this resource does not list. `Merge` leaves them unchanged.
+    /// How to treat topic settings that this resource does not list. `Merge` leaves them unchanged,
+    /// even those that it listed before; see `status.leftoverConfig`.
     /// `Strict` resets them to their defaults.
     #[serde(default)]
     pub config_policy: ConfigPolicy,
@@ -203,6 +206,14 @@ pub struct TopicStatus {
     /// External changes that the operator reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drift: Option<Drift>,
+    /// Names of the settings that the spec has put in effect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(max = 256)))]
+    pub managed_config: Vec<String>,
+    /// Names of the settings that were removed from the spec and are still in effect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(max = 256)))]
+    pub leftover_config: Vec<String>,
     /// Current conditions of the Topic. The resource reference lists their reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -233,6 +244,13 @@ pub struct Drift {
 /// `lastTransitionTime` is the latest occurrence.
 pub const RECORDS_LOST: &str = "RecordsLost";
 
+/// Settings that were removed from the spec are still in effect.
+pub const CONFIG_LEFTOVER: &str = "ConfigLeftover";
+
+/// The topics in which brokers keep their own state.
+pub const INTERNAL_TOPICS: [&str; 4] =
+    ["__cluster_metadata", "__consumer_offsets", "__share_group_state", "__transaction_state"];
+
 reasons! {
     /// Why a Topic is, or is not, `Ready`.
     TopicReason {
@@ -253,6 +271,8 @@ reasons! {
                    `Fail`.",
         RecreatedExternally: "The topic was deleted and recreated outside the operator.",
         DeletedExternally: "A client deleted the topic, and it was created again without its records. Used in a Warning Event and in the `RecordsLost` condition.",
+        SettingsNotReset: "Settings that were removed from the spec are still in effect. Used in \
+            a Warning Event and in the `ConfigLeftover` condition.",
         StepFailed: "A request to the brokers failed and will be retried.",
         Paused: "Reconciliation is paused.",
         Deleting: "The resource is being deleted.",

@@ -15,6 +15,9 @@ use crate::{API_VERSION, Cluster, ConsumerGroup, Topic, User};
 /// that is our limit for one CRD.
 pub const MAX_BYTES: usize = 128 * 1024;
 
+pub(crate) const GENERATED: &str =
+    "# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated\n";
+
 /// Every CRD, as a JSON value.
 pub fn definitions() -> Vec<Value> {
     [Cluster::crd(), Topic::crd(), ConsumerGroup::crd(), User::crd()]
@@ -23,9 +26,20 @@ pub fn definitions() -> Vec<Value> {
             let mut crd =
                 serde_json::to_value(crd).expect("a CRD is made of strings, numbers and maps");
             whole_numbers(&mut crd);
+            remove_nullable(
+                &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"],
+            );
             crd
         })
         .collect()
+}
+
+/// kube marks optional sizes as nullable. A null would pass `has()` and then fail the rules that read it.
+fn remove_nullable(schema: &mut Value) {
+    if let Some(object) = schema.as_object_mut() {
+        object.remove("nullable");
+        object.values_mut().for_each(remove_nullable);
+    }
 }
 
 /// Bounds are floats in Kubernetes' types; ours are all whole, and read better so.
@@ -45,14 +59,12 @@ fn whole_numbers(value: &mut Value) {
 
 /// Every CRD: its file name under `manifests/crds/` and its YAML.
 pub fn yaml() -> Vec<(String, String)> {
-    let head =
-        "# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated\n";
     definitions()
         .into_iter()
         .map(|crd| {
             let name = crd["spec"]["names"]["plural"].as_str().unwrap_or_default();
             let text = serde_saphyr::to_string(&crd).expect("a CRD is strings, numbers and maps");
-            (format!("{name}.yaml"), format!("{head}{text}"))
+            (format!("{name}.yaml"), format!("{GENERATED}{text}"))
         })
         .collect()
 }
@@ -63,7 +75,7 @@ pub fn reference() -> String {
         "# Resources\n\n\
          Every field of `Cluster`, `Topic`, `ConsumerGroup` and `User` (`{API_VERSION}`). Generated from \
          `crds/src`;\nrefresh with `KLAMM_UPDATE=1 cargo test -p crds --test generated`.\n\n\
-         Sizes are strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
+         Sizes are numbers of bytes or strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
          `1h30m`.\n"
     );
     let reasons = [
@@ -72,13 +84,18 @@ pub fn reference() -> String {
         GroupReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
         UserReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
     ];
-    for (crd, reasons) in definitions().iter().zip(reasons) {
-        kind(&mut page, crd, &reasons);
+    let rules = [rules::<Cluster>(), rules::<Topic>(), rules::<ConsumerGroup>(), rules::<User>()];
+    for ((crd, reasons), rules) in definitions().iter().zip(reasons).zip(rules) {
+        kind(&mut page, crd, &reasons, &rules);
     }
     page
 }
 
-fn kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)]) {
+fn rules<T: crate::rules::Declared>() -> String {
+    T::rules().iter().map(|rule| format!("- `spec{}` {}\n", rule.field, rule.message)).collect()
+}
+
+fn kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)], rules: &str) {
     let names = &crd["spec"]["names"];
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let word = |key: &str| names[key].as_str().unwrap_or_default();
@@ -94,13 +111,7 @@ fn kind(page: &mut String, crd: &Value, reasons: &[(&str, &str)]) {
         );
         fields(page, &schema["properties"][part], "");
     }
-    if let Some(rules) = schema["properties"]["spec"]["x-kubernetes-validations"].as_array() {
-        section(page, format_args!("\n### {} rules\n\n", word("kind")));
-        for rule in rules {
-            let text = |key: &str| rule[key].as_str().unwrap_or_default();
-            section(page, format_args!("- `spec{}` {}\n", text("fieldPath"), text("message")));
-        }
-    }
+    section(page, format_args!("\n### {} rules\n\n{rules}", word("kind")));
     section(
         page,
         format_args!("\n### {} reasons\n\n| Reason | Meaning |\n| --- | --- |\n", word("kind")),
@@ -149,6 +160,7 @@ fn type_of(field: &Map<String, Value>) -> String {
             Some(max) => format!("string up to {max}"),
             None => "string".to_owned(),
         },
+        "" => "size".to_owned(),
         "boolean" => "true or false".to_owned(),
         "array" => format!("list up to {}", number("maxItems").unwrap_or_default()),
         "object" if field.contains_key("additionalProperties") => {

@@ -31,9 +31,23 @@ fn object(kind: &str, spec: &Value) -> Value {
     })
 }
 
-/// What the API server says, by the CRD alone.
+/// The CRD's schema, with the rules of the admission policy added.
+fn with_policy_rules<T: Declared>() -> Value {
+    let mut schema = schema::of::<T>();
+    let rules =
+        schema["properties"]["spec"]["x-kubernetes-validations"].as_array_mut().expect("rules");
+    rules.extend(
+        T::rules()
+            .iter()
+            .filter(|it| it.needs_policy())
+            .map(|it| json!({ "rule": it.cel, "message": it.message })),
+    );
+    schema
+}
+
+/// What the API server says.
 fn by_the_crd<T: Declared>(old: Option<&Value>, new: &Value) -> Vec<String> {
-    let schema = schema::of::<T>();
+    let schema = with_policy_rules::<T>();
     let structural = schema::check(&schema, new);
     if !structural.is_empty() {
         return structural.into_iter().map(|it| it.path).collect();
@@ -138,7 +152,7 @@ fn names<T: Declared>() -> impl Iterator<Item = (String, &'static str)> {
 }
 
 fn broken_rules<T: Declared>(old: Option<&Value>, new: &Value) -> Vec<(String, &'static str)> {
-    match kube_cel::Validator::new().validate(&schema::of::<T>(), new, old) {
+    match kube_cel::Validator::new().validate(&with_policy_rules::<T>(), new, old) {
         Ok(()) => Vec::new(),
         Err(errors) => {
             names::<T>().filter(|(_, cel)| errors.iter().any(|error| error.rule == *cel)).collect()
@@ -159,7 +173,7 @@ fn no_rule_costs_more_than_the_api_server_allows() {
 fn check_costs<T: Declared>() {
     let schema = kube_cel::compile_schema(&schema::of::<T>()["properties"]["spec"]);
     assert!(!schema.has_errors(), "{:?}", schema.compilation_errors());
-    for rule in T::rules() {
+    for rule in T::rules().iter().filter(|rule| !rule.needs_policy()) {
         let warnings = kube_cel::estimate_rule_cost(rule.cel, &schema);
         assert!(warnings.is_empty(), "{warnings:?}");
     }

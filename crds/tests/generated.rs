@@ -22,6 +22,16 @@ fn check_file(path: &str, expected: &str) {
 
 #[test]
 fn manifests_are_fresh_and_below_their_limit() {
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut bundle = vec![crds::admission::yaml()];
+    check_file("manifests/crds/validation.yaml", &bundle[0]);
+    check_file("charts/klamm-crds/templates/validation.yaml", &bundle[0]);
+    for name in ["deletion-protection.yaml", "roles.yaml"] {
+        let text = std::fs::read_to_string(root.join("charts/klamm-crds/templates").join(name))
+            .expect("it is there");
+        check_file(&format!("manifests/crds/{name}"), &text);
+        bundle.push(text);
+    }
     for (name, text) in crds::yaml::yaml() {
         assert!(text.len() < crds::yaml::MAX_BYTES, "{name} has {} bytes", text.len());
         check_file(&format!("manifests/crds/{name}"), &text);
@@ -29,15 +39,14 @@ fn manifests_are_fresh_and_below_their_limit() {
         let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
         let text = text.replacen("metadata:\n", kept, 1);
         check_file(&format!("charts/klamm-crds/templates/{name}"), &text);
+        bundle.push(text);
     }
+    check_file("charts/klamm-operator/files/crds.yaml", &bundle.join("---\n"));
 }
 
 /// What protects the kinds goes wherever they go, by Helm or by kubectl.
 #[test]
 fn plain_manifests_have_what_the_chart_has() {
-    let chart = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../charts/klamm-crds/templates");
-    let policy = std::fs::read_to_string(chart.join("deletion-protection.yaml"));
-    check_file("manifests/crds/deletion-protection.yaml", &policy.expect("it is there"));
     let manifests = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../manifests");
     let listed =
         std::fs::read_to_string(manifests.join("kustomization.yaml")).expect("it is there");
@@ -80,8 +89,8 @@ fn walk(schema: &Value, path: &str) {
         assert!(crds::schema::KEYWORDS.contains(&key.as_str()), "{path} has {key}");
     }
     let has = |key: &str| object.contains_key(key);
-    match object["type"].as_str().unwrap_or_default() {
-        "string" => assert!(has("maxLength") || has("enum"), "{path} is not bounded"),
+    match schema["type"].as_str().unwrap_or_default() {
+        "string" | "" => assert!(has("maxLength") || has("enum"), "{path} is not bounded"),
         "array" => {
             assert!(has("maxItems"), "{path} is not bounded");
             walk(&object["items"], &format!("{path}[]"));

@@ -262,7 +262,6 @@
 - case: an amount as a number
   kind: Cluster
   spec: {storage: {size: 10}}
-  blames: [spec.storage.size]
 - case: storage of nothing
   kind: Cluster
   spec: {storage: {size: "0"}}
@@ -434,7 +433,6 @@
 - case: a setting as a number
   kind: Topic
   spec: {clusterRef: {name: demo}, config: {segment.ms: 1}}
-  blames: ['spec.config["segment.ms"]']
 - case: a null
   kind: Topic
   spec: {clusterRef: {name: demo}, partitions: null, config: null}
@@ -608,3 +606,62 @@
     authentication: {type: TLS, passwordSecretRef: {name: mine, key: password}}
     acls: [{resource: Topic, operations: [Read]}]
   blames: [spec.authentication.passwordSecretRef, spec.acls]
+
+# --- Ordinary YAML, storage and external access
+
+- case: numbers and booleans
+  kind: Topic
+  spec: {clusterRef: {name: demo}, maxMessageBytes: 1048576, config: {retention.ms: 7200000, preallocate: false}}
+- case: a heartbeat topic
+  kind: Topic
+  spec: {clusterRef: {name: demo}, topicName: __debezium-heartbeat.shop}
+- case: a list as a setting
+  kind: Topic
+  spec: {clusterRef: {name: demo}, config: {cleanup.policy: [compact]}}
+  blames: ['spec.config["cleanup.policy"]']
+- case: numeric quantities
+  kind: Cluster
+  was: {storage: {size: 1Gi}}
+  spec: {storage: {size: 2000000000}, template: {resources: {limits: {cpu: 1}, requests: {cpu: 0.5}}}}
+- case: both shapes of pull Secrets
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, template: {imagePullSecrets: [a, {name: b}]}}
+- case: a malformed quantity
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, template: {resources: {limits: {memory: 1GB}}}}
+  blames: [spec.template.resources.limits.memory]
+- case: an empty pool volume
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {size: 0}}]}
+  blames: [spec.nodePools]
+- case: a pool volume that grows
+  kind: Cluster
+  was: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {}}]}
+  spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {size: 2Gi}}]}
+- case: a pool volume that shrinks
+  kind: Cluster
+  was: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {size: 2Gi}}]}
+  spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {}}]}
+  blames: [spec.nodePools]
+- case: another class for a pool
+  kind: Cluster
+  was: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {}}]}
+  spec: {storage: {size: 1Gi}, nodePools: [{name: a, replicas: 1, firstId: 0, storage: {storageClassName: b}}]}
+  blames: [spec.nodePools]
+- case: storage that becomes ephemeral and hibernates
+  kind: Cluster
+  was: {storage: {size: 1Gi}}
+  spec: {storage: {size: 1Gi, ephemeral: true}, hibernated: true}
+  blames: [spec.storage.ephemeral, spec.hibernated]
+- case: passthrough without TLS
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: far, port: 9094, type: Ingress, advertisedHost: "b{id}.test"}]}
+  blames: [spec.listeners]
+- case: a route without a Gateway
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: far, port: 9094, type: TLSRoute, tls: true, advertisedHost: "b{id}.test"}]}
+  blames: [spec.listeners]
+- case: source ranges that nothing enforces
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, listeners: [{name: far, port: 9094, type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}]}
+  blames: [spec.listeners]

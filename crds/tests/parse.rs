@@ -93,9 +93,9 @@ fn a_value_of_the_wrong_type_is_shown_with_its_place() {
         ]],
     );
     check(
-        &topic("  config:\n    segment.bytes: 1048576\n"),
+        &topic("  topicName: 1048576\n"),
         &expect![[
-            r#"orders.yaml:9:5: Topic orders: spec.config["segment.bytes"]: expected a string, found the number 1048576; hint: put it in quotes: "1048576""#
+            r#"orders.yaml:8:3: Topic orders: spec.topicName: expected a string, found the number 1048576; hint: put it in quotes: "1048576""#
         ]],
     );
     check(
@@ -186,7 +186,9 @@ fn kinds_and_versions_are_known_or_explained() {
     );
     check(
         "apiVersion: klamm.io/v1alpha1\n",
-        &expect!["orders.yaml:1:1: kind: is required; hint: one of Cluster, Topic, ConsumerGroup"],
+        &expect![
+            "orders.yaml:1:1: kind: is required; hint: one of Cluster, Topic, ConsumerGroup, User"
+        ],
     );
     check(
         "apiVersion: klamm.io/v1\nkind: Topic\n",
@@ -207,7 +209,7 @@ fn kinds_and_versions_are_known_or_explained() {
     check(
         "apiVersion: klamm.io/v1alpha1\nkind: User\n",
         &expect![[
-            r#"orders.yaml:2:1: kind: unknown kind: "User"; hint: one of Cluster, Topic, ConsumerGroup"#
+            r#"orders.yaml:2:1: kind: unknown kind: "User"; hint: one of Cluster, Topic, ConsumerGroup, User"#
         ]],
     );
     check(
@@ -342,4 +344,17 @@ fn many_documents_are_read_and_the_limit_is_stated() {
     assert_eq!(crds::parse(&text, "file").iter().flatten().count(), 1_100);
     let error = crds::parse(&"---\na: 1\n".repeat(20_001), "file").remove(0).unwrap_err();
     assert!(error.to_string().contains("20000 documents"), "{error}");
+}
+
+#[test]
+fn numbers_and_booleans_become_the_text_that_brokers_read() {
+    let text = "apiVersion: klamm.io/v1alpha1\nkind: Topic\nmetadata: {name: a}\nspec: \
+                {clusterRef: {name: demo}, config: {a: 6.048e+08, b: 0.5, c: false, d: -1, e: 9223372036854775807}}";
+    let Ok(crds::Resource::Topic(topic)) = crds::parse(text, "test").remove(0) else {
+        panic!("it is refused")
+    };
+    assert_eq!(
+        Vec::from_iter(topic.spec.config.values()),
+        ["604800000", "0.5", "false", "-1", "9223372036854775807"]
+    );
 }

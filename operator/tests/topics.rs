@@ -537,3 +537,17 @@ fn what_is_new_does_not_wait_for_many_others_that_are_due() {
     let topics = place.model.state.borrow().topics.len();
     assert_eq!(topics, 3 * LOOKS_MAX + 1, "who asks for all again and again gets to the last");
 }
+
+#[test]
+fn a_topic_is_reported_as_created_whichever_answer_is_lost() {
+    for call in 0..12 {
+        let place = place("partitions: 3");
+        place.model.fault.set(Some((call, Fault::Answer)));
+        let mut reconciler = Reconciler::new(place.clone());
+        for pass in 0..3 {
+            run(reconciler.reconcile_all(at(pass)));
+            let status = place.topic("orders").and_then(|it| it.status).unwrap_or_default();
+            assert!(status.conditions.iter().all(|it| it.reason != "Adopted"), "call {call}");
+        }
+    }
+}

@@ -85,7 +85,7 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Leadership> {
             }
             if next.leader != last.leader {
                 tracing::info!(
-                    leader = ?next.leader.map(|id| id.0),
+                    leader = next.leader.map(|id| id.0),
                     term = next.term,
                     "quorum leader changed"
                 );

@@ -51,7 +51,7 @@ spec:
               allowedNamespaces:
                 default:
                   from: Same
-                description: Namespaces whose Topics and ConsumerGroups may reference this Cluster.
+                description: Namespaces whose Topics, ConsumerGroups and Users may reference this Cluster.
                 properties:
                   from:
                     default: Same
@@ -72,6 +72,84 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: set
+                type: object
+              authorization:
+                description: "Enables ACLs: a request is denied unless an ACL allows it. Set it to `{}` for the defaults."
+                properties:
+                  namespaces:
+                    description: |-
+                      Limits for Users in other namespaces. A namespace needs an entry here and must be in
+                      `allowedNamespaces`.
+                    items:
+                      description: What the Users of one namespace may grant themselves.
+                      properties:
+                        name:
+                          description: Name of the namespace.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        quotas:
+                          description: Default and maximum quotas of each User.
+                          properties:
+                            consumerByteRate:
+                              description: Bytes fetched per second, for example `10Mi`.
+                              maxLength: 24
+                              maximum: 999999999999999
+                              minimum: 0
+                              nullable: true
+                              pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                              x-kubernetes-int-or-string: true
+                            producerByteRate:
+                              description: Bytes produced per second, for example `10Mi`.
+                              maxLength: 24
+                              maximum: 999999999999999
+                              minimum: 0
+                              nullable: true
+                              pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                              x-kubernetes-int-or-string: true
+                            requestPercentage:
+                              description: Request handling time, as a percentage of one thread.
+                              format: int32
+                              maximum: 100000
+                              minimum: 1
+                              type: integer
+                          type: object
+                        readTopics:
+                          description: |-
+                            Topics on which only `Read`, `Describe` and `DescribeConfigs` may be granted. A trailing
+                            `*` makes a name a prefix.
+                          items:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                        resources:
+                          description: |-
+                            Topics, groups and transactional ids on which any operation may be granted. A trailing `*`
+                            makes a name a prefix.
+                          items:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                      required:
+                      - name
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  superUsers:
+                    description: Principals that bypass ACLs, such as `User:admin` or `User:CN=admin`.
+                    items:
+                      maxLength: 260
+                      pattern: ^User:[^;\r\n]+$
+                      type: string
+                    maxItems: 64
+                    type: array
                 type: object
               bootstrap:
                 description: |-
@@ -117,10 +195,10 @@ spec:
               config:
                 additionalProperties:
                   maxLength: 4096
-                  type: string
-                description: >-
-                  Broker settings by their Kafka names, for example `log.retention.hours`. Values
-                  are strings.
+                  x-kubernetes-preserve-unknown-fields: true
+                description: |-
+                  Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
+                  numbers or booleans.
                 maxProperties: 256
                 type: object
               deletionProtection:
@@ -176,15 +254,180 @@ spec:
                       maxLength: 253
                       minLength: 1
                       type: string
+                    advertisedPort:
+                      description: |-
+                        Port advertised for all brokers. Defaults to the node port, to 443 for `Ingress` and
+                        `TLSRoute`, and otherwise to `port`.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    alternativeNames:
+                      description: >-
+                        Additional DNS names and IP addresses for the certificate that the cluster CA
+                        issues.
+                      items:
+                        maxLength: 253
+                        pattern: ^(\*\.)?[a-zA-Z0-9.:-]+$
+                        type: string
+                      maxItems: 32
+                      type: array
                     annotations:
                       additionalProperties:
                         maxLength: 4096
                         type: string
-                      description: >-
-                        Annotations for the listener's Services, for example to configure load
-                        balancers.
+                      description: |-
+                        Annotations for the listener's Services, Ingresses or TLSRoutes. One whose value contains
+                        `{id}` goes only on those of the brokers, with the broker id in its place.
                       maxProperties: 32
                       type: object
+                    authentication:
+                      description: How clients authenticate. If omitted, every client is `User:ANONYMOUS`.
+                      properties:
+                        oauth:
+                          description: Token validation. Required for `OAuth`.
+                          properties:
+                            audience:
+                              description: Required value of the `aud` claim.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                            caSecretName:
+                              description: A Secret whose `ca.crt` verifies `jwksUrl`. Defaults to the image's trust store.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9][a-z0-9.-]*$
+                              type: string
+                            issuer:
+                              description: Required value of the `iss` claim.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                            jwksUrl:
+                              description: URL of the issuer's signing keys.
+                              maxLength: 1024
+                              pattern: ^https?://\S+$
+                              type: string
+                            usernameClaim:
+                              description: The claim that holds the user name. Defaults to `sub`.
+                              maxLength: 128
+                              minLength: 1
+                              type: string
+                          required:
+                          - audience
+                          - issuer
+                          - jwksUrl
+                          type: object
+                        type:
+                          description: |-
+                            `SCRAM`: passwords, with SCRAM-SHA-512, SCRAM-SHA-256 and, over TLS, PLAIN. `TLS`:
+                            certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER.
+                          enum:
+                          - SCRAM
+                          - TLS
+                          - OAuth
+                          type: string
+                      required:
+                      - type
+                      type: object
+                    bootstrapAnnotations:
+                      additionalProperties:
+                        maxLength: 4096
+                        type: string
+                      description: Annotations only for the bootstrap Service or route.
+                      maxProperties: 32
+                      type: object
+                    bootstrapHost:
+                      description: >-
+                        External host that leads to any broker. It gets a route, and is in the
+                        certificate.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    brokerAnnotations:
+                      additionalProperties:
+                        maxLength: 4096
+                        type: string
+                      description: >-
+                        Annotations only for the brokers' Services or routes; `{id}` is replaced by the
+                        broker id.
+                      maxProperties: 32
+                      type: object
+                    brokers:
+                      description: Overrides for single brokers.
+                      items:
+                        description: How one broker is exposed.
+                        properties:
+                          advertisedHost:
+                            description: Its advertised host.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          advertisedPort:
+                            description: Its advertised port.
+                            format: int32
+                            maximum: 65535
+                            minimum: 1
+                            type: integer
+                          annotations:
+                            additionalProperties:
+                              maxLength: 4096
+                              type: string
+                            description: Annotations for its Service or route.
+                            maxProperties: 32
+                            type: object
+                          id:
+                            description: The broker id.
+                            format: int32
+                            minimum: 0
+                            type: integer
+                          nodePort:
+                            description: Its node port.
+                            format: int32
+                            maximum: 65535
+                            minimum: 1
+                            type: integer
+                        required:
+                        - id
+                        type: object
+                      maxItems: 256
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - id
+                      x-kubernetes-list-type: map
+                    certificateSecretName:
+                      description: |-
+                        A Secret with the listener's certificate in `tls.crt` and `tls.key`, and optionally its CA
+                        in `ca.crt`. It is reloaded without a restart. By default the cluster CA issues one.
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[a-z0-9][a-z0-9.-]*$
+                      type: string
+                    externalTrafficPolicy:
+                      description: "`Local` preserves clients' addresses. `Cluster`, the default, accepts traffic on every node."
+                      enum:
+                      - Cluster
+                      - Local
+                      - null
+                      type: string
+                    ingressClassName:
+                      description: IngressClass of the Ingresses.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    loadBalancerClass:
+                      description: Load balancer implementation. Kubernetes does not allow changing it.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    loadBalancerSourceRanges:
+                      description: CIDR ranges that the load balancers accept.
+                      items:
+                        maxLength: 64
+                        pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                        type: string
+                      maxItems: 64
+                      type: array
                     name:
                       description: |-
                         Name of the listener. Reserved names: bootstrap, brokers, connection, controller, forward,
@@ -193,21 +436,54 @@ spec:
                       minLength: 1
                       pattern: ^[a-z][a-z0-9]*$
                       type: string
+                    networkPolicyPeers:
+                      description: >-
+                        Sources that may reach the listener, as in a NetworkPolicy's `from`. Defaults
+                        to all.
+                      items:
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      maxItems: 32
+                      minItems: 1
+                      type: array
+                    nodePort:
+                      description: |-
+                        Node port of the bootstrap Service. Broker N gets this plus 1 plus N. By default Kubernetes
+                        assigns them.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    parentRefs:
+                      description: Gateways of the TLSRoutes, as in their `parentRefs`.
+                      items:
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      maxItems: 8
+                      type: array
                     port:
                       description: Port of the brokers and the bootstrap Service. 9090, 9091 and 9644 are reserved.
                       format: int32
                       maximum: 65535
                       minimum: 1024
                       type: integer
+                    tls:
+                      description: Whether connections are encrypted with TLS. Defaults to false.
+                      type: boolean
                     type:
                       default: Internal
                       description: |-
                         How the listener is exposed. `Internal`: inside Kubernetes only. `NodePort`: on node ports.
-                        `LoadBalancer`: through one load balancer per broker.
+                        `LoadBalancer`: through one load balancer per broker. `Ingress` and `TLSRoute`: through
+                        one port of an ingress controller or Gateway, by TLS passthrough. `ClusterIP`: one Service
+                        per broker, for your own proxy.
                       enum:
                       - Internal
                       - NodePort
                       - LoadBalancer
+                      - ClusterIP
+                      - Ingress
+                      - TLSRoute
                       type: string
                   required:
                   - name
@@ -218,6 +494,23 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              networkPolicy:
+                description: The generated NetworkPolicy. See also each listener's `networkPolicyPeers`.
+                properties:
+                  enabled:
+                    description: Whether the operator creates a NetworkPolicy. Defaults to true.
+                    type: boolean
+                  metricsPeers:
+                    description: |-
+                      Sources besides the operator that may reach port 9644, as in a NetworkPolicy's `from`.
+                      Defaults to all.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    minItems: 1
+                    type: array
+                type: object
               nodePools:
                 description: >-
                   Groups of nodes, each with its own size, roles and pod template. Replaces
@@ -271,6 +564,23 @@ spec:
                       - Broker
                       - Controller
                       type: string
+                    storage:
+                      description: Overrides the Cluster's `storage` for this pool.
+                      properties:
+                        size:
+                          description: Storage size per node. Can be increased but not decreased.
+                          maxLength: 24
+                          maximum: 999999999999999
+                          minimum: 0
+                          nullable: true
+                          pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                          x-kubernetes-int-or-string: true
+                        storageClassName:
+                          description: StorageClass of the volumes. Immutable.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      type: object
                     template:
                       description: Pod template overrides for the pool. Defaults to the Cluster's `template`.
                       properties:
@@ -287,15 +597,57 @@ spec:
                           description: Additional pod annotations. Klamm's own annotations take precedence.
                           maxProperties: 64
                           type: object
+                        containerSecurityContext:
+                          description: Merged into the broker container's default security context.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        env:
+                          description: Additional environment variables of the broker, as in a container.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 128
+                          type: array
+                        envFrom:
+                          description: Sources of environment variables of the broker, as in a container.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 16
+                          type: array
+                        imagePullPolicy:
+                          description: Pull policy of the broker image.
+                          enum:
+                          - Always
+                          - IfNotPresent
+                          - Never
+                          - null
+                          type: string
                         imagePullSecrets:
-                          description: Names of image pull Secrets.
+                          description: |-
+                            Image pull Secrets, each as `NAME` or `{name: NAME}`. Defaults to the operator's at the time
+                            the Cluster was created.
                           items:
                             maxLength: 253
                             minLength: 1
-                            type: string
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            x-kubernetes-preserve-unknown-fields: true
                           maxItems: 8
                           type: array
-                          x-kubernetes-list-type: set
+                        initContainers:
+                          description: Init containers, as in a Pod spec.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 8
+                          type: array
                         labels:
                           additionalProperties:
                             maxLength: 4096
@@ -303,6 +655,14 @@ spec:
                           description: Additional pod labels. Klamm's own labels take precedence.
                           maxProperties: 64
                           type: object
+                        logLevel:
+                          description: >-
+                            Log filter of the brokers, for example `debug` or `broker=debug,info`. Defaults
+                            to `info`.
+                          maxLength: 512
+                          pattern: >-
+                            ^([a-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([a-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$
+                          type: string
                         nodeSelector:
                           additionalProperties:
                             maxLength: 4096
@@ -322,19 +682,41 @@ spec:
                           properties:
                             limits:
                               additionalProperties:
-                                maxLength: 4096
-                                type: string
+                                maxLength: 64
+                                minimum: 0
+                                pattern: >-
+                                  ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                                x-kubernetes-preserve-unknown-fields: true
                               description: Resource limits. Brokers size their buffers and caches from the memory limit.
                               maxProperties: 16
                               type: object
                             requests:
                               additionalProperties:
-                                maxLength: 4096
-                                type: string
+                                maxLength: 64
+                                minimum: 0
+                                pattern: >-
+                                  ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                                x-kubernetes-preserve-unknown-fields: true
                               description: Resource requests.
                               maxProperties: 16
                               type: object
                           type: object
+                        securityContext:
+                          description: Merged into the pod's default security context.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        serviceAccountName:
+                          description: ServiceAccount of the pods. Its API token is not mounted.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        sidecars:
+                          description: Additional containers. They can reach the broker's administrative loopback port.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 8
+                          type: array
                         terminationGracePeriodSeconds:
                           default: 60
                           description: >-
@@ -357,6 +739,20 @@ spec:
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           maxItems: 8
+                          type: array
+                        volumeMounts:
+                          description: Additional mounts of the broker, as in a container.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 32
+                          type: array
+                        volumes:
+                          description: Additional volumes, as in a Pod spec.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 32
                           type: array
                       type: object
                   required:
@@ -411,9 +807,127 @@ spec:
                 maximum: 256
                 minimum: 1
                 type: integer
+              security:
+                description: Mutual TLS among the brokers and the operator, and the certificate authorities.
+                properties:
+                  clientCA:
+                    description: The CA that signs the certificates of Users.
+                    properties:
+                      certificateValidityDays:
+                        description: >-
+                          Lifetime of issued certificates, which are renewed after two thirds of it.
+                          Defaults to 365.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                      overlap:
+                        description: |-
+                          How long applications have to load their updated Secrets during a replacement. Defaults to
+                          `7d` if a listener depends on this CA, otherwise to `0s`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      rotation:
+                        description: Set this to a new value to replace a generated CA and its key.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with your own CA in `tls.crt` and `tls.key`, and optionally its root in `ca.crt`.
+                          A change of its content starts a replacement. By default the operator generates the CA.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                      validityDays:
+                        description: >-
+                          Lifetime of a generated CA, which is replaced after two thirds of it. Defaults
+                          to 3650.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                    type: object
+                  clusterCA:
+                    description: |-
+                      The CA that signs the certificates of brokers and the operator. Any certificate that it
+                      signs gives full access to the Cluster.
+                    properties:
+                      certificateValidityDays:
+                        description: >-
+                          Lifetime of issued certificates, which are renewed after two thirds of it.
+                          Defaults to 365.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                      overlap:
+                        description: |-
+                          How long applications have to load their updated Secrets during a replacement. Defaults to
+                          `7d` if a listener depends on this CA, otherwise to `0s`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      rotation:
+                        description: Set this to a new value to replace a generated CA and its key.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with your own CA in `tls.crt` and `tls.key`, and optionally its root in `ca.crt`.
+                          A change of its content starts a replacement. By default the operator generates the CA.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                      validityDays:
+                        description: >-
+                          Lifetime of a generated CA, which is replaced after two thirds of it. Defaults
+                          to 3650.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                    type: object
+                  internal:
+                    description: |-
+                      Protocol among the brokers and the operator. Can be changed without downtime. If omitted,
+                      it is `MutualTLS` for a new Cluster and for one with `authorization` or a secured listener;
+                      other Clusters keep their protocol.
+                    enum:
+                    - MutualTLS
+                    - Plaintext
+                    type: string
+                type: object
               storage:
                 description: Persistent storage for each broker.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: >-
+                      Annotations added to the volume claims. Removing one here does not remove it
+                      from them.
+                    maxProperties: 32
+                    type: object
+                  ephemeral:
+                    description: |-
+                      If true, brokers store their data in an `emptyDir`, and lose it with their pod. For tests.
+                      Immutable.
+                    type: boolean
+                  labels:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: >-
+                      Labels added to the volume claims. Removing one here does not remove it from
+                      them.
+                    maxProperties: 32
+                    type: object
                   onDelete:
                     default: Retain
                     description: |-
@@ -435,8 +949,10 @@ spec:
                   size:
                     description: Storage size per broker, for example `10Gi`. Can be increased but not decreased.
                     maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
-                    type: string
+                    x-kubernetes-int-or-string: true
                   storageClassName:
                     description: >-
                       StorageClass of the volumes. Immutable. If omitted, the default StorageClass is
@@ -463,15 +979,57 @@ spec:
                     description: Additional pod annotations. Klamm's own annotations take precedence.
                     maxProperties: 64
                     type: object
+                  containerSecurityContext:
+                    description: Merged into the broker container's default security context.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    description: Additional environment variables of the broker, as in a container.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 128
+                    type: array
+                  envFrom:
+                    description: Sources of environment variables of the broker, as in a container.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                  imagePullPolicy:
+                    description: Pull policy of the broker image.
+                    enum:
+                    - Always
+                    - IfNotPresent
+                    - Never
+                    - null
+                    type: string
                   imagePullSecrets:
-                    description: Names of image pull Secrets.
+                    description: |-
+                      Image pull Secrets, each as `NAME` or `{name: NAME}`. Defaults to the operator's at the time
+                      the Cluster was created.
                     items:
                       maxLength: 253
                       minLength: 1
-                      type: string
+                      properties:
+                        name:
+                          description: Name of the Secret.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
-                    x-kubernetes-list-type: set
+                  initContainers:
+                    description: Init containers, as in a Pod spec.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
                   labels:
                     additionalProperties:
                       maxLength: 4096
@@ -479,6 +1037,14 @@ spec:
                     description: Additional pod labels. Klamm's own labels take precedence.
                     maxProperties: 64
                     type: object
+                  logLevel:
+                    description: >-
+                      Log filter of the brokers, for example `debug` or `broker=debug,info`. Defaults
+                      to `info`.
+                    maxLength: 512
+                    pattern: >-
+                      ^([a-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([a-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$
+                    type: string
                   nodeSelector:
                     additionalProperties:
                       maxLength: 4096
@@ -498,19 +1064,41 @@ spec:
                     properties:
                       limits:
                         additionalProperties:
-                          maxLength: 4096
-                          type: string
+                          maxLength: 64
+                          minimum: 0
+                          pattern: >-
+                            ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
                         description: Resource limits. Brokers size their buffers and caches from the memory limit.
                         maxProperties: 16
                         type: object
                       requests:
                         additionalProperties:
-                          maxLength: 4096
-                          type: string
+                          maxLength: 64
+                          minimum: 0
+                          pattern: >-
+                            ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
                         description: Resource requests.
                         maxProperties: 16
                         type: object
                     type: object
+                  securityContext:
+                    description: Merged into the pod's default security context.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountName:
+                    description: ServiceAccount of the pods. Its API token is not mounted.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    description: Additional containers. They can reach the broker's administrative loopback port.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
                   terminationGracePeriodSeconds:
                     default: 60
                     description: >-
@@ -533,6 +1121,20 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
+                    type: array
+                  volumeMounts:
+                    description: Additional mounts of the broker, as in a container.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  volumes:
+                    description: Additional volumes, as in a Pod spec.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
                     type: array
                 type: object
               tieredStorage:
@@ -618,18 +1220,6 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - fieldPath: .storage.size
-              message: must be greater than zero
-              rule: quantity(self.storage.size).isGreaterThan(quantity('0'))
-            - fieldPath: .storage.size
-              message: "cannot shrink; hint: create a new Cluster and move the topics"
-              rule: quantity(self.storage.size).compareTo(quantity(oldSelf.storage.size)) >= 0
-            - fieldPath: .config
-              message: "contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
-              rule: "!has(self.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in self.config))"
-            - fieldPath: .config
-              message: "contains a tiered storage setting; hint: use tieredStorage instead"
-              rule: "!has(self.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.endpoint', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.takeover'] .all(key, !(key in self.config))"
             - fieldPath: .tieredStorage
               message: "cannot be removed or change its bucket: tiered data would become unreadable; hint: disable tiering in each Topic, or create a new Cluster"
               rule: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)"
@@ -691,6 +1281,36 @@ spec:
             - fieldPath: .allowedNamespaces.names
               message: "requires from: Names"
               rule: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'"
+            - fieldPath: .listeners
+              message: "need tls: true for certificateSecretName and for TLS or OAuth authentication"
+              rule: "!has(self.listeners) || self.listeners.all(it, (has(it.tls) && it.tls) || (!has(it.certificateSecretName) && (!has(it.authentication) || it.authentication.type == 'SCRAM')))"
+            - fieldPath: .listeners
+              message: must have authentication.oauth if, and only if, the type is OAuth
+              rule: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || has(it.authentication.oauth) == (it.authentication.type == 'OAuth'))"
+            - fieldPath: .authorization
+              message: "requires security.internal: MutualTLS, because the internal listener bypasses ACLs"
+              rule: "!has(self.authorization) || !has(self.security) || !has(self.security.internal) || self.security.internal == 'MutualTLS'"
+            - fieldPath: .storage.ephemeral
+              message: "is immutable; hint: create a new Cluster"
+              rule: >-
+                (has(self.storage.ephemeral) && self.storage.ephemeral) ==
+                (has(oldSelf.storage.ephemeral) && oldSelf.storage.ephemeral)
+            - fieldPath: .hibernated
+              message: would lose all data with ephemeral storage
+              rule: "!(has(self.storage.ephemeral) && self.storage.ephemeral) || !has(self.hibernated) || !self.hibernated"
+            - fieldPath: .listeners
+              message: "of type Ingress or TLSRoute need tls: true and an advertisedHost that contains {id}"
+              rule: "!has(self.listeners) || self.listeners.all(it, !(has(it.type) && it.type in ['Ingress', 'TLSRoute']) || (has(it.tls) && it.tls && has(it.advertisedHost) && it.advertisedHost.contains('{id}')))"
+            - fieldPath: .listeners
+              message: >-
+                of type TLSRoute, and no others, need parentRefs; only type Ingress takes
+                ingressClassName
+              rule: "!has(self.listeners) || self.listeners.all(it, (has(it.parentRefs) && size(it.parentRefs) > 0) == (has(it.type) && it.type in ['TLSRoute']) && (!has(it.ingressClassName) || (has(it.type) && it.type in ['Ingress'])))"
+            - fieldPath: .listeners
+              message: >-
+                take load balancer fields only with type LoadBalancer, and nodePort and
+                externalTrafficPolicy also with type NodePort
+              rule: "!has(self.listeners) || self.listeners.all(it, (has(it.type) && it.type in ['LoadBalancer']) || (!has(it.loadBalancerClass) && (!has(it.loadBalancerSourceRanges) || size(it.loadBalancerSourceRanges) == 0) && ((has(it.type) && it.type in ['NodePort']) || (!has(it.nodePort) && !has(it.externalTrafficPolicy)))))"
           status:
             description: Observed state of a Cluster.
             nullable: true
@@ -818,6 +1438,79 @@ spec:
                 description: Number of brokers.
                 format: int32
                 type: integer
+              security:
+                description: State of internal TLS, authorization and the certificate authorities.
+                properties:
+                  authorization:
+                    description: Whether all brokers enforce ACLs.
+                    type: boolean
+                  clientCA:
+                    description: The client CA.
+                    properties:
+                      fingerprint:
+                        description: SHA-256 fingerprint of the CA that signs certificates.
+                        maxLength: 64
+                        type: string
+                      notAfter:
+                        description: When that CA expires (RFC 3339).
+                        format: date-time
+                        maxLength: 40
+                        type: string
+                      phase:
+                        description: |-
+                          `Stable`: one CA is trusted. `Trusting`: its successor is being distributed. `Reissuing`:
+                          the successor signs, and the old CA is still trusted.
+                        enum:
+                        - Stable
+                        - Trusting
+                        - Reissuing
+                        type: string
+                    required:
+                    - fingerprint
+                    - notAfter
+                    - phase
+                    type: object
+                  clusterCA:
+                    description: The cluster CA.
+                    properties:
+                      fingerprint:
+                        description: SHA-256 fingerprint of the CA that signs certificates.
+                        maxLength: 64
+                        type: string
+                      notAfter:
+                        description: When that CA expires (RFC 3339).
+                        format: date-time
+                        maxLength: 40
+                        type: string
+                      phase:
+                        description: |-
+                          `Stable`: one CA is trusted. `Trusting`: its successor is being distributed. `Reissuing`:
+                          the successor signs, and the old CA is still trusted.
+                        enum:
+                        - Stable
+                        - Trusting
+                        - Reissuing
+                        type: string
+                    required:
+                    - fingerprint
+                    - notAfter
+                    - phase
+                    type: object
+                  internal:
+                    description: |-
+                      State of the internal listener. A migration from `Plaintext` passes through `Accepting`,
+                      `Connecting` and `Requiring` to `MutualTLS`.
+                    enum:
+                    - Plaintext
+                    - Accepting
+                    - Connecting
+                    - Requiring
+                    - MutualTLS
+                    type: string
+                required:
+                - authorization
+                - internal
+                type: object
               selector:
                 description: Label selector of the broker pods, for the scale subresource.
                 maxLength: 512

@@ -84,16 +84,18 @@ spec:
               config:
                 additionalProperties:
                   maxLength: 4096
-                  type: string
+                  x-kubernetes-preserve-unknown-fields: true
                 description: |-
-                  Topic settings by their Kafka names, for example `segment.bytes`. Values are strings. A
+                  Topic settings by their Kafka names, for example `segment.bytes`. Values are strings,
+                  numbers or booleans. A
                   setting that has its own field must not be set in both places.
                 maxProperties: 128
                 type: object
               configPolicy:
                 default: Merge
                 description: |-
-                  How to treat topic settings that this resource does not list. `Merge` leaves them unchanged.
+                  How to treat topic settings that this resource does not list. `Merge` leaves them unchanged,
+                  even those that it listed before; see `status.leftoverConfig`.
                   `Strict` resets them to their defaults.
                 enum:
                 - Merge
@@ -129,8 +131,11 @@ spec:
               maxMessageBytes:
                 description: Maximum size of a record batch, for example `1Mi` (`max.message.bytes`).
                 maxLength: 24
+                maximum: 999999999999999
+                minimum: 0
+                nullable: true
                 pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
-                type: string
+                x-kubernetes-int-or-string: true
               minInSyncReplicas:
                 description: How many in-sync replicas `acks=all` needs (`min.insync.replicas`).
                 format: int32
@@ -161,8 +166,11 @@ spec:
                   bytes:
                     description: How much of each partition is kept, for example `50Gi` (`retention.bytes`).
                     maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
-                    type: string
+                    x-kubernetes-int-or-string: true
                   time:
                     description: |-
                       How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
@@ -187,8 +195,11 @@ spec:
                       Local size per partition above which uploaded segments are deleted from disk, for example
                       `5Gi` (`local.retention.bytes`).
                     maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
-                    type: string
+                    x-kubernetes-int-or-string: true
                   localTime:
                     description: |-
                       How long uploaded records are also kept on local disk, for example `6h`
@@ -225,46 +236,14 @@ spec:
                 has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) ||
                 self.topicName == oldSelf.topicName)
             - fieldPath: .topicName
-              message: >-
-                may not be . or .. and may not begin with __, which is reserved for internal
-                topics
-              rule: "!has(self.topicName) || !(self.topicName in ['.', '..'] || self.topicName.startsWith('__'))"
+              message: may not be . or .. or the name of an internal topic
+              rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__share_group_state', '__transaction_state'])"
             - fieldPath: .partitions
               message: "cannot shrink: records would be lost; hint: create a new Topic with fewer partitions"
               rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"
             - fieldPath: .minInSyncReplicas
               message: "may not exceed replicas: nothing could be produced with acks=all"
               rule: "!has(self.minInSyncReplicas) || !has(self.replicas) || self.minInSyncReplicas <= self.replicas"
-            - fieldPath: .retention.time
-              message: "is set twice: also as config[\"retention.ms\"]"
-              rule: "!has(self.retention) || !has(self.retention.time) || !has(self.config) || !('retention.ms' in self.config)"
-            - fieldPath: .retention.bytes
-              message: "is set twice: also as config[\"retention.bytes\"]"
-              rule: "!has(self.retention) || !has(self.retention.bytes) || !has(self.config) || !('retention.bytes' in self.config)"
-            - fieldPath: .tiering.enabled
-              message: "is set twice: also as config[\"remote.storage.enable\"]"
-              rule: "!has(self.tiering) || !has(self.config) || !('remote.storage.enable' in self.config)"
-            - fieldPath: .tiering.localTime
-              message: "is set twice: also as config[\"local.retention.ms\"]"
-              rule: "!has(self.tiering) || !has(self.tiering.localTime) || !has(self.config) || !('local.retention.ms' in self.config)"
-            - fieldPath: .tiering.localBytes
-              message: "is set twice: also as config[\"local.retention.bytes\"]"
-              rule: "!has(self.tiering) || !has(self.tiering.localBytes) || !has(self.config) || !('local.retention.bytes' in self.config)"
-            - fieldPath: .minInSyncReplicas
-              message: "is set twice: also as config[\"min.insync.replicas\"]"
-              rule: "!has(self.minInSyncReplicas) || !has(self.config) || !('min.insync.replicas' in self.config)"
-            - fieldPath: .maxMessageBytes
-              message: "is set twice: also as config[\"max.message.bytes\"]"
-              rule: "!has(self.maxMessageBytes) || !has(self.config) || !('max.message.bytes' in self.config)"
-            - fieldPath: .compression
-              message: "is set twice: also as config[\"compression.type\"]"
-              rule: "!has(self.compression) || !has(self.config) || !('compression.type' in self.config)"
-            - fieldPath: .durability
-              message: "is set twice: also as config[\"klamm.durability\"]"
-              rule: "!has(self.durability) || !has(self.config) || !('klamm.durability' in self.config)"
-            - fieldPath: .unmanagedConfig
-              message: "lists a setting that is also in config; hint: remove it from one of them"
-              rule: "!has(self.unmanagedConfig) || !has(self.config) || self.unmanagedConfig.all(key, !(key in self.config))"
           status:
             description: Observed state of a Topic.
             nullable: true
@@ -345,6 +324,20 @@ spec:
                 required:
                 - lastAt
                 type: object
+              leftoverConfig:
+                description: Names of the settings that were removed from the spec and are still in effect.
+                items:
+                  maxLength: 256
+                  type: string
+                maxItems: 256
+                type: array
+              managedConfig:
+                description: Names of the settings that the spec has put in effect.
+                items:
+                  maxLength: 256
+                  type: string
+                maxItems: 256
+                type: array
               movingPartitions:
                 description: |-
                   Number of partitions being reassigned to reach the requested replication factor. Omitted if

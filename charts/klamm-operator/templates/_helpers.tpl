@@ -33,7 +33,14 @@ true
 {{- end -}}
 
 {{- define "klamm.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
+{{- end -}}
+
+{{/* The names in imagePullSecrets, whose items are NAME or {name: NAME}, separated by commas. */}}
+{{- define "klamm.pullSecrets" -}}
+{{- range $index, $item := .Values.imagePullSecrets -}}
+{{ if $index }},{{ end }}{{ if kindIs "string" $item }}{{ $item }}{{ else }}{{ $item.name }}{{ end }}
+{{- end -}}
 {{- end -}}
 
 {{/* The name of the lease of operators that look at these namespaces: who looks at others has another one, and neither
@@ -80,9 +87,9 @@ containers:
       readOnlyRootFilesystem: true
       capabilities: {drop: [ALL]}
     terminationMessagePolicy: FallbackToLogsOnError
-{{- with $values.imagePullSecrets }}
+{{- with include "klamm.pullSecrets" .root }}
 imagePullSecrets:
-  {{- range . }}
+  {{- range splitList "," . }}
   - name: {{ . }}
   {{- end }}
 {{- end }}
@@ -113,7 +120,10 @@ tolerations: {{- toYaml . | nindent 2 }}
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch, patch, delete]
+  verbs: [get, list, watch, create, patch, delete] # create: only as a dry run
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, patch, delete]
@@ -124,7 +134,10 @@ tolerations: {{- toYaml . | nindent 2 }}
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
-  resources: [networkpolicies]
+  resources: [networkpolicies, ingresses]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [tlsroutes]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [events.k8s.io]
   resources: [events]

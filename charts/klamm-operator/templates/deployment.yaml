@@ -41,6 +41,12 @@ spec:
             - {name: KLAMM_WATCH_NAMESPACES, value: {{ join "," .Values.watchNamespaces | quote }}}
             - {name: KLAMM_POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: KLAMM_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- with include "klamm.pullSecrets" . }}
+            - {name: KLAMM_BROKER_PULL_SECRETS, value: {{ quote . }}}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 9644}
           livenessProbe:
@@ -56,9 +62,9 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
-      {{- with .Values.imagePullSecrets }}
+      {{- with include "klamm.pullSecrets" . }}
       imagePullSecrets:
-        {{- range . }}
+        {{- range splitList "," . }}
         - name: {{ . }}
         {{- end }}
       {{- end }}

@@ -10,7 +10,7 @@ use operator::cluster::render::FENCED;
 use world::World;
 
 use crate::failure::Failure;
-use crate::{environment, output, session, user_file};
+use crate::{environment, logging, session, user_file};
 
 /// How often a broker that is kept stopped looks whether it still is.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             biased;
             asked = &mut stop_asked => {
                 asked?;
-                output::note("stopped during startup");
+                logging::announce("stopped during startup");
                 return Ok(());
             }
             entered = session::enter_broker(&world, settings) => entered.map_err(Failure::new)?,
@@ -58,10 +58,10 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
         let serves = async {
             running.served().await;
             for (name, address) in running.addresses() {
-                output::note(format_args!("listening on {address} ({name})"));
+                logging::announce(format_args!("listening on {address} ({name})"));
             }
             if let Some(address) = running.http_address() {
-                output::note(format_args!("metrics and probes on http://{address}"));
+                logging::announce(format_args!("metrics and probes on http://{address}"));
             }
             std::future::pending::<()>().await;
         };
@@ -74,15 +74,15 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             }
             () = serves => {}
         }
-        output::note("stopping");
+        logging::announce("stopping");
         tokio::select! {
             biased;
             () = running.wait_until_safe() => {}
             // Nobody is helped by waiting any more.
-            why = running.failed() => output::note(why),
+            why = running.failed() => logging::announce(why),
             again = session::stop_asked() => {
                 again?;
-                output::note("second signal received; stopping immediately");
+                logging::announce("second signal received; stopping immediately");
             }
         }
         running.stop().await.map_err(|error| {
@@ -117,7 +117,7 @@ fn read(args: &BrokerArgs) -> Result<(Settings, bool), Failure> {
 /// Does nothing but to answer probes, until it is told to stop or its file says something else. Kubernetes changes that
 /// in its place, late, and starts the next process, which serves.
 fn stay_fenced(args: &BrokerArgs, world: &World, settings: Settings) -> Result<(), Failure> {
-    output::note("this broker is fenced and stays idle until `kubectl klamm unfence`");
+    logging::announce("this broker is fenced and stays idle until `kubectl klamm unfence`");
     session::run(async {
         let is_over = async {
             while read(args).is_ok_and(|(_, is_fenced)| is_fenced) {
@@ -129,7 +129,7 @@ fn stay_fenced(args: &BrokerArgs, world: &World, settings: Settings) -> Result<(
             asked = session::stop_asked() => asked,
             failed = Broker::stay_fenced(world.clone(), settings) => failed.map_err(Failure::new),
             () = is_over => {
-                output::note("this broker is no longer fenced; exiting so that it restarts");
+                logging::announce("this broker is no longer fenced; exiting so that it restarts");
                 Ok(())
             }
         }

@@ -41,6 +41,9 @@ pub(crate) struct OperatorArgs {
         required_unless_present_any = ["check", "release"]
     )]
     broker_image: Option<String>,
+    /// Default image pull Secrets of new Clusters, separated by commas
+    #[arg(long, env = "KLAMM_BROKER_PULL_SECRETS", value_name = "NAMES", value_delimiter = ',')]
+    broker_pull_secrets: Vec<String>,
     /// Address for probes and metrics, or "off"
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:9644")]
     http: String,
@@ -70,6 +73,12 @@ pub(crate) fn run(args: &OperatorArgs) -> Result<(), Failure> {
     let options = Options {
         namespaces: args.watch_namespaces.iter().filter(|it| !it.is_empty()).cloned().collect(),
         lease: args.lease.clone(),
+        pull_secrets: args
+            .broker_pull_secrets
+            .iter()
+            .filter(|it| !it.is_empty())
+            .cloned()
+            .collect(),
         namespace: namespace.unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned()),
         identity: identity.unwrap_or_else(|| format!("klamm-{}", std::process::id())),
         image: args.broker_image.clone().unwrap_or_default(),

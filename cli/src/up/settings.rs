@@ -40,7 +40,14 @@ impl Brokers {
     pub(super) fn of(cluster: &Cluster, count: i32) -> Self {
         let spec = &cluster.spec;
         // The planner asks for no brokers whose storage is no amount.
-        let storage_bytes = spec.storage.size.bytes().unwrap_or_default();
+        let storage_bytes = {
+            let pools = spec.node_pools.iter().map(|it| spec.storage_of(Some(&it.name)).0);
+            pools
+                .filter_map(|it| it.bytes().ok())
+                .max()
+                .or(spec.storage.size.bytes().ok())
+                .unwrap_or_default()
+        };
         let mut config = spec.config.clone();
         config.extend(spec.bucket_settings());
         let former = spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Holds, Rule};
 use crate::ClusterSpec;
-use crate::cluster::{NamespacesFrom, NodePool, PoolRoles};
+use crate::cluster::{ListenerType, NamespacesFrom, NodePool, PoolRoles};
 use crate::security::AuthenticationType;
 
 /// Broker settings that follow from the Cluster itself, and may not be set in `config`.
@@ -43,13 +43,14 @@ const TAKEN_LISTENERS: [&str; 7] =
 pub(super) const RULES: &[Rule<ClusterSpec>] = &[
     Rule {
         field: ".storage.size",
-        cel: "quantity(self.storage.size).isGreaterThan(quantity('0'))",
+        cel: "quantity(string(self.storage.size)).isGreaterThan(quantity('0'))",
         message: "must be greater than zero",
         holds: Holds::Always(|new| new.storage.size.bytes().is_ok_and(|bytes| bytes > 0)),
     },
     Rule {
         field: ".storage.size",
-        cel: "quantity(self.storage.size).compareTo(quantity(oldSelf.storage.size)) >= 0",
+        cel: "quantity(string(self.storage.size))\
+              .compareTo(quantity(string(oldSelf.storage.size))) >= 0",
         message: "cannot shrink; hint: create a new Cluster and move the topics",
         holds: Holds::OnUpdate(|new, old| {
             match (new.storage.size.bytes(), old.storage.size.bytes()) {
@@ -299,6 +300,102 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
         holds: Holds::Always(|new| {
             let keys = ["authorizer.class.name", "klamm.super.listeners", "super.users"];
             new.authorization.is_none() || !keys.iter().any(|key| new.config.contains_key(*key))
+        }),
+    },
+    Rule {
+        field: ".nodePools",
+        cel: "!has(self.nodePools) || self.nodePools.all(it, !has(it.storage) || \
+              !has(it.storage.size) || \
+              quantity(string(it.storage.size)).isGreaterThan(quantity('0')))",
+        message: "storage.size must be greater than zero",
+        holds: Holds::Always(|new| {
+            new.node_pools
+                .iter()
+                .filter_map(|it| it.storage.as_ref()?.size.as_ref())
+                .all(|size| size.bytes().is_ok_and(|bytes| bytes > 0))
+        }),
+    },
+    Rule {
+        field: ".nodePools",
+        cel: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, \
+              self.nodePools.all(new, new.name != old.name || \
+              (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : \
+              self.storage.size)).compareTo(quantity(string(has(old.storage) && \
+              has(old.storage.size) ? old.storage.size : oldSelf.storage.size))) >= 0 && \
+              (has(new.storage) && has(new.storage.storageClassName) ? \
+              new.storage.storageClassName : '') == (has(old.storage) && \
+              has(old.storage.storageClassName) ? old.storage.storageClassName : ''))))",
+        message: "storage cannot shrink or change its class; hint: create a new pool",
+        holds: Holds::OnUpdate(|new, old| {
+            let size = |spec: &ClusterSpec, pool: &NodePool| {
+                spec.storage_of(Some(&pool.name)).0.bytes().ok()
+            };
+            let class = |pool: &NodePool| pool.storage.as_ref()?.storage_class_name.clone();
+            old.node_pools.iter().all(|was| {
+                let pool = new.node_pools.iter().find(|it| it.name == was.name);
+                pool.is_none_or(|pool| {
+                    size(new, pool) >= size(old, was) && class(pool) == class(was)
+                })
+            })
+        }),
+    },
+    Rule {
+        field: ".storage.ephemeral",
+        cel: "(has(self.storage.ephemeral) && self.storage.ephemeral) == \
+              (has(oldSelf.storage.ephemeral) && oldSelf.storage.ephemeral)",
+        message: "is immutable; hint: create a new Cluster",
+        holds: Holds::OnUpdate(|new, old| new.storage.ephemeral == old.storage.ephemeral),
+    },
+    Rule {
+        field: ".hibernated",
+        cel: "!(has(self.storage.ephemeral) && self.storage.ephemeral) || \
+              !has(self.hibernated) || !self.hibernated",
+        message: "would lose all data with ephemeral storage",
+        holds: Holds::Always(|new| !(new.storage.ephemeral && new.hibernated)),
+    },
+    Rule {
+        field: ".listeners",
+        cel: "!has(self.listeners) || self.listeners.all(it, !(has(it.type) && it.type in \
+              ['Ingress', 'TLSRoute']) || (has(it.tls) && it.tls && has(it.advertisedHost) && \
+              it.advertisedHost.contains('{id}')))",
+        message: "of type Ingress or TLSRoute need tls: true and an advertisedHost that contains \
+                  {id}",
+        holds: Holds::Always(|new| {
+            new.listeners.iter().filter(|it| it.type_.is_routed()).all(|it| {
+                it.tls && it.advertised_host.as_ref().is_some_and(|host| host.contains("{id}"))
+            })
+        }),
+    },
+    Rule {
+        field: ".listeners",
+        cel: "!has(self.listeners) || self.listeners.all(it, (has(it.parentRefs) && \
+              size(it.parentRefs) > 0) == (has(it.type) && it.type in ['TLSRoute']) && \
+              (!has(it.ingressClassName) || (has(it.type) && it.type in ['Ingress'])))",
+        message: "of type TLSRoute, and no others, need parentRefs; only type Ingress takes \
+                  ingressClassName",
+        holds: Holds::Always(|new| {
+            new.listeners.iter().all(|it| {
+                it.parent_refs.is_empty() != (it.type_ == ListenerType::TlsRoute)
+                    && (it.ingress_class_name.is_none() || it.type_ == ListenerType::Ingress)
+            })
+        }),
+    },
+    Rule {
+        field: ".listeners",
+        cel: "!has(self.listeners) || self.listeners.all(it, (has(it.type) && it.type in \
+              ['LoadBalancer']) || (!has(it.loadBalancerClass) && \
+              (!has(it.loadBalancerSourceRanges) || size(it.loadBalancerSourceRanges) == 0) && \
+              ((has(it.type) && it.type in ['NodePort']) || (!has(it.nodePort) && \
+              !has(it.externalTrafficPolicy)))))",
+        message: "take load balancer fields only with type LoadBalancer, and nodePort and \
+                  externalTrafficPolicy also with type NodePort",
+        holds: Holds::Always(|new| {
+            new.listeners.iter().filter(|it| it.type_ != ListenerType::LoadBalancer).all(|it| {
+                it.load_balancer_class.is_none()
+                    && it.load_balancer_source_ranges.is_empty()
+                    && (it.type_ == ListenerType::NodePort
+                        || (it.node_port.is_none() && it.external_traffic_policy.is_none()))
+            })
         }),
     },
 ];

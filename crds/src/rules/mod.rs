@@ -69,6 +69,13 @@ pub struct Rule<S: 'static> {
     pub holds: Holds<S>,
 }
 
+impl<S> Rule<S> {
+    /// Whether the rule reads values of several types, so that an admission policy enforces it instead of the CRD.
+    pub fn needs_policy(&self) -> bool {
+        self.cel.contains("self.config") || self.cel.contains("quantity(")
+    }
+}
+
 /// A rule as Rust.
 pub enum Holds<S: 'static> {
     /// It looks at the new spec only.
@@ -187,6 +194,7 @@ fn insert<S>(schema: &mut Schema, rules: &[Rule<S>]) {
     without_null(schema);
     let rules: Vec<Value> = rules
         .iter()
+        .filter(|rule| !rule.needs_policy())
         .map(|rule| json!({ "fieldPath": rule.field, "message": rule.message, "rule": rule.cel }))
         .collect();
     schema.insert("x-kubernetes-validations".to_owned(), Value::Array(rules));

@@ -19,12 +19,13 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
     },
     Rule {
         field: ".topicName",
-        cel: "!has(self.topicName) || !(self.topicName in ['.', '..'] || \
-              self.topicName.startsWith('__'))",
-        message: "may not be . or .. and may not begin with __, which is reserved for internal \
-                  topics",
+        cel: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', \
+              '__consumer_offsets', '__share_group_state', '__transaction_state'])",
+        message: "may not be . or .. or the name of an internal topic",
         holds: Holds::Always(|new| match new.topic_name.as_deref() {
-            Some(name) => name != "." && name != ".." && !name.starts_with("__"),
+            Some(name) => {
+                name != "." && name != ".." && !crate::topic::INTERNAL_TOPICS.contains(&name)
+            }
             None => true,
         }),
     },

@@ -96,9 +96,21 @@ async fn carry_out(cluster: &Cluster, step: &Step, platform: &dyn Platform) -> R
                 |it: &HarmFacts| !matches!(it.kind, HarmKind::Unavailable | HarmKind::UnderMinIsr);
             if let Some(why) = told(&verdict, is_of_disk) {
                 return Err(Failed::NotNow(format!(
-                    "the volume of node {id} is marked for deletion and will be lost when its pod \
-                     stops: {why}; hint: move its replicas first with `kubectl klamm drain {id}`"
+                    "the volume of node {id} is ephemeral or marked for deletion, and will be lost \
+                     when its pod stops: {why}; hint: move its replicas first with `kubectl klamm drain {id}`"
                 )));
+            }
+        }
+        Step::CheckReplacement(node) => {
+            if let Some(why) = platform.check_replacement(cluster, node).await? {
+                let message = format!(
+                    "{} keeps running, because Kubernetes would reject its replacement: {why}",
+                    node.pod
+                );
+                return Err(Failed::Refused(Refused {
+                    reason: ClusterReason::PodRejected,
+                    message,
+                }));
             }
         }
         Step::TakeLease(id) => admin()?.take_lease(*id).await?,

@@ -120,6 +120,8 @@ pub enum Step {
     AskWhyNot(i32),
     /// Go on only if others have all that a node has on its volume: that goes with its pod.
     CheckCopies(i32),
+    /// Continue only if Kubernetes would admit the pod that replaces this node's.
+    CheckReplacement(RunningNode),
     /// Take the disruption lease for a node, or let it run anew.
     TakeLease(i32),
     /// End a node's pod, so that it is made anew.

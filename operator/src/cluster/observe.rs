@@ -6,12 +6,18 @@ use crds::{Cluster, Key, Kind, Resource};
 
 use super::{ClusterSeen, Inside, Observed, scale};
 use crate::kafka::{Admin, AdminError, ClusterFacts, Refusal};
-use crate::platform::{Platform, Resources, Running, cluster_of};
+use crate::platform::{BrokerFailure, Platform, Resources, Running, cluster_of};
 
 /// How the brokers of `cluster` run, and what they say.
 pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
     let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-    let running = platform.brokers(cluster);
+    let mut running = platform.brokers(cluster);
+    if let Some(running) = &mut running
+        && matches!(running.failure, None | Some(BrokerFailure::Starting(_)))
+        && let Ok(Some(cause)) = platform.diagnose(cluster, running).await
+    {
+        running.failure = Some(cause);
+    }
     let mut bucket = None;
     let (facts, inside) = match platform.admin(&key) {
         Ok(admin) => match its_facts(cluster, admin.as_ref(), platform).await {

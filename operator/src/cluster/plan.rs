@@ -24,6 +24,15 @@ pub fn plan(cluster: &Cluster, seen: &Observed, now: Now) -> Plan {
         plan.refusals.push(Refused { reason: ClusterReason::InvalidSpec, message });
         return plan;
     }
+    // The admission policy that checks `config` may not be installed.
+    let broken =
+        crds::rules::broken_rules(None, cluster).into_iter().find(|it| it.path == "spec.config");
+    if let Some(message) =
+        broken.map(|it| it.to_string()).or_else(|| render::template_conflict(&cluster.spec))
+    {
+        plan.refusals.push(Refused { reason: ClusterReason::InvalidSpec, message });
+        return plan;
+    }
     let (declared, can) = (cluster.spec.node_count(), seen.limits.max_brokers);
     if declared > can {
         plan.refusals.push(Refused {
@@ -73,6 +82,9 @@ pub fn plan(cluster: &Cluster, seen: &Observed, now: Now) -> Plan {
     plan.refusals.extend(scale::missed(seen));
     // Before anybody else is restarted: as long as votes are missing, the quorum may let nobody go.
     plan.steps.extend(scale::votes(cluster, seen));
+    if let Some(Step::Restart(node)) = turn.steps.last() {
+        plan.steps.push(Step::CheckReplacement(node.clone()));
+    }
     plan.steps.extend(turn.steps);
     plan.progress = turn.progress;
     if plan.progress.is_none() {

@@ -1,8 +1,8 @@
 //! Says what a person reads about a Cluster. Pure.
 
 use crds::cluster::{
-    BrokerState, BrokerStatus, ClusterReason, FINALIZE_PENDING, RESTART_PENDING, ROLLOUT_BLOCKED,
-    STORAGE_PENDING, TIERED_STORAGE_READY, UPGRADE_AVAILABLE,
+    BrokerState, BrokerStatus, ClusterReason, FINALIZE_PENDING, RACK_UNKNOWN, RESTART_PENDING,
+    ROLLOUT_BLOCKED, STORAGE_PENDING, TIERED_STORAGE_READY, UPGRADE_AVAILABLE,
 };
 use crds::conditions::{self, Condition, READY, RECONCILING, STALLED};
 use crds::{Cluster, ClusterStatus};
@@ -66,6 +66,14 @@ pub fn status(
     let smaller = seen.running.as_ref().and_then(|it| it.smaller.clone());
     let smaller = smaller.map(|message| (ClusterReason::NotYetGrown, message));
     tell(&mut status, cluster, STORAGE_PENDING, smaller, now);
+    let rack = seen.running.as_ref().and_then(|it| it.rack_unknown.clone());
+    tell(
+        &mut status,
+        cluster,
+        RACK_UNKNOWN,
+        rack.map(|it| (ClusterReason::TopologyLabelMissing, it)),
+        now,
+    );
     tell_of_bucket(&mut status, cluster, seen, now);
     status
 }
@@ -187,6 +195,10 @@ fn verdict(
         Some(BrokerFailure::Forbidden(why)) => return (ClusterReason::Forbidden, why.clone()),
         Some(BrokerFailure::QuorumLost(why)) => return (ClusterReason::QuorumLost, why.clone()),
         Some(BrokerFailure::Draining(why)) => return (ClusterReason::Draining, why.clone()),
+        Some(BrokerFailure::PodRejected(why)) => return (ClusterReason::PodRejected, why.clone()),
+        Some(BrokerFailure::VolumeUnavailable(why)) => {
+            return (ClusterReason::VolumeUnavailable, why.clone());
+        }
         Some(BrokerFailure::Down(why)) => return (ClusterReason::BrokerDown, why.clone()),
         Some(BrokerFailure::Starting(why)) => return (ClusterReason::Creating, why.clone()),
         None => {}
@@ -200,20 +212,28 @@ fn verdict(
     let is_any_fenced = nodes.any(RunningNode::is_kept_stopped);
     let serve = format!("{serving} of {asked} brokers are ready");
     let fenced = format!("{serve}, and a broker is fenced; hint: `kubectl klamm unfence`");
+    let missing = if has_lost_broker(cluster, seen) {
+        ClusterReason::BrokerDown
+    } else {
+        ClusterReason::Creating
+    };
+    let pending = seen.running.as_ref().and_then(|it| it.pending.clone());
     match &seen.facts {
         Ok(_) if outcome.left.is_some() => {
             (ClusterReason::Draining, outcome.left.clone().unwrap_or_default())
         }
         Ok(_) if plan.progress.is_some() && (may_be_rolling || !is_all) => {
             let progress = plan.progress.as_deref().unwrap_or_default();
-            let reason =
-                if may_be_rolling { ClusterReason::Rolling } else { ClusterReason::Creating };
+            let reason = if may_be_rolling { ClusterReason::Rolling } else { missing };
             (reason, format!("{serve}; {progress}"))
         }
-        Ok(_) if !is_all => (ClusterReason::Creating, serve),
+        Ok(_) if !is_all => (missing, serve),
         Ok(_) => match plan.refusals.first() {
             Some(refused) => (refused.reason, refused.message.clone()),
             None if is_any_fenced => (ClusterReason::Fenced, fenced),
+            None if pending.is_some() => {
+                (ClusterReason::AddressPending, pending.unwrap_or_default())
+            }
             None => {
                 let is_done = seen.running.as_ref().is_none_or(runs_as_declared);
                 let reason =
@@ -229,9 +249,24 @@ fn verdict(
             Some(ClusterReason::InvalidSpec) => {
                 (ClusterReason::InvalidSpec, plan.refusals[0].message.clone())
             }
-            Some(_) | None => (ClusterReason::Creating, error.to_string()),
+            Some(_) | None => (missing, error.to_string()),
         },
     }
+}
+
+/// Whether a broker is missing that has served before, as opposed to one that is being added.
+fn has_lost_broker(cluster: &Cluster, seen: &Observed) -> bool {
+    let Some(old) = cluster.status.as_ref().filter(|it| it.cluster_id.is_some()) else {
+        return false;
+    };
+    let Some(ready) = conditions::get(&old.conditions, READY) else { return false };
+    let is_serving = |id: i32| {
+        let mut unready = seen.running.iter().flat_map(|it| it.those(|node| !node.is_ready));
+        seen.facts.as_ref().is_ok_and(|it| it.brokers.contains(&id)) && !unready.any(|it| it == id)
+    };
+    let is_lost = old.brokers.iter().any(|it| it.state == BrokerState::Ready && !is_serving(it.id));
+    ready.reason == ClusterReason::BrokerDown.as_str()
+        || (ready.status == crds::ConditionStatus::True && is_lost)
 }
 
 /// Whether what is declared has reached the brokers. Before that nobody may take it for done.
@@ -258,6 +293,7 @@ fn set_conditions(
         | R::ForcedDelete
         | R::AcceptedRisk
         | R::Secured
+        | R::TopologyLabelMissing
         | R::Unauthenticated
         | R::AuthorizationDisabled
         | R::Securing
@@ -265,7 +301,7 @@ fn set_conditions(
         | R::BucketAnswers
         | R::BucketFails => (true, false, false),
         // All that was there is there meanwhile.
-        R::Rolling | R::Draining => (true, true, false),
+        R::Rolling | R::Draining | R::AddressPending => (true, true, false),
         R::Creating | R::BrokerDown | R::Deleting => (false, true, false),
         R::ScaleDownRefused => (status.ready_replicas > 0, false, true),
         R::Hibernated => (false, status.ready_replicas > 0, false),
@@ -274,7 +310,9 @@ fn set_conditions(
         | R::InvalidConfig
         | R::InvalidSpec
         | R::Forbidden
-        | R::QuorumLost => (false, false, true),
+        | R::QuorumLost
+        | R::PodRejected
+        | R::VolumeUnavailable => (false, false, true),
         R::Paused | R::Fenced => (status.ready_replicas > 0, false, false),
     };
     let ready = claim(cluster, READY, ready, (reason, message), now);

@@ -116,7 +116,10 @@ impl Admin for client::Admin {
             let mut moves = self.list_moves().await.map_err(refused)?;
             let all = self.topics(None).await.map_err(refused)?;
             moves.extend(self.list_moves().await.map_err(refused)?);
-            let theirs = all.topics.into_iter().filter(|(name, _)| !name.starts_with("__"));
+            let theirs = all
+                .topics
+                .into_iter()
+                .filter(|(name, _)| !crds::topic::INTERNAL_TOPICS.contains(&name.as_str()));
             let wide = theirs.map(|(name, topic)| {
                 let counts = topic.partitions.iter().map(|(index, partition)| {
                     let moved = moves.get(&TopicPartition::new(&*name, *index));

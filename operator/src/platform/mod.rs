@@ -53,6 +53,24 @@ pub trait Platform {
     /// Stops the brokers of `cluster`. What they stored stays, unless the Cluster says otherwise. May be repeated.
     fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, ()>;
 
+    /// Looks up why a node is not running, if [`Self::brokers`] cannot tell.
+    fn diagnose<'a>(
+        &'a self,
+        _: &'a Cluster,
+        _: &'a Running,
+    ) -> Working<'a, Option<BrokerFailure>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Why the pod that would replace this node's would be rejected, if so.
+    fn check_replacement<'a>(
+        &'a self,
+        _: &'a Cluster,
+        _: &'a RunningNode,
+    ) -> Working<'a, Option<String>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Ends one node of `cluster`, so that it comes back as declared. It may only be asked for while nobody is disturbed
     /// by that, or with the lease for it ([`crate::cluster::roll`]). Another pod of the same name is left alone.
     fn restart_node<'a>(&'a self, _: &'a Cluster, _: &'a RunningNode) -> Working<'a, ()> {
@@ -146,6 +164,10 @@ pub struct Running {
     pub upgrade: Option<String>,
     /// In which way their volumes are smaller than declared, if so.
     pub smaller: Option<String>,
+    /// Which listener is not reachable yet, while all else proceeds.
+    pub pending: Option<String>,
+    /// Which broker lacks the rack that the spec asks for.
+    pub rack_unknown: Option<String>,
     /// Why they do not run as wanted, if so.
     pub failure: Option<BrokerFailure>,
     /// Where clients connect; empty while there is nothing.
@@ -231,6 +253,10 @@ pub enum BrokerFailure {
     QuorumLost(String),
     /// They are on their way, and something is worth telling: an image that is pulled, a volume that is awaited.
     Starting(String),
+    /// Kubernetes refuses to create a pod or its claim.
+    PodRejected(String),
+    /// A claim cannot be bound.
+    VolumeUnavailable(String),
     /// Anything else: a port in use, a full disk, a locked directory, a crash.
     Down(String),
 }
@@ -242,7 +268,11 @@ impl BrokerFailure {
             Self::Draining(_) | Self::Starting(_) | Self::Forbidden(_) | Self::InvalidSpec(_) => {
                 false
             }
-            Self::InvalidConfig(_) | Self::QuorumLost(_) | Self::Down(_) => true,
+            Self::InvalidConfig(_)
+            | Self::QuorumLost(_)
+            | Self::Down(_)
+            | Self::PodRejected(_)
+            | Self::VolumeUnavailable(_) => true,
         }
     }
 }

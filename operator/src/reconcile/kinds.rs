@@ -23,6 +23,8 @@ pub(super) struct ResourceState {
     pub(super) written: Option<Duration>,
     /// When a ConsumerGroup's offsets last advanced.
     pub(super) progress: Option<Progress>,
+    /// Whether a Topic's creation was sent, and its id is not recorded yet.
+    pub(super) is_creating: bool,
     pub(super) user: Option<Box<super::user::UserState>>,
 }
 

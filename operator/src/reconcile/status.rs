@@ -25,7 +25,7 @@ pub(super) async fn write_status(
     }
 }
 
-/// Emits an event when `Ready` changes its reason, and a warning when records were lost.
+/// Emits an event when `Ready` changes its reason, and warnings for conditions that need attention.
 pub(super) fn emit_events(
     platform: &dyn Platform,
     about: &Key,
@@ -39,6 +39,14 @@ pub(super) fn emit_events(
     {
         let (reason, message) = (lost.reason.clone(), lost.message.clone());
         platform.emit(Event { about: about.clone(), is_warning: true, reason, message });
+    }
+    for type_ in [crds::topic::CONFIG_LEFTOVER, crds::cluster::RACK_UNKNOWN] {
+        if let Some(new) = get(new, type_)
+            && get(old, type_).is_none_or(|old| old.message != new.message)
+        {
+            let (reason, message) = (new.reason.clone(), new.message.clone());
+            platform.emit(Event { about: about.clone(), is_warning: true, reason, message });
+        }
     }
     let Some(ready) = get(new, READY) else { return };
     if get(old, READY).is_some_and(|it| it.reason == ready.reason) {

@@ -22,7 +22,12 @@ pub(super) async fn reconcile(
     let observed = topic::observe(topic, cluster.clone(), claimed_by.clone(), admin.clone()).await;
     let mut seen = observed.unwrap_or_else(|error| topic::Observed::unreachable(&error));
     let plan = topic::plan(topic, &seen);
-    let outcome = topic::apply(topic, &plan, admin.as_deref(), platform).await;
+    let mut outcome = topic::apply(topic, &plan, admin.as_deref(), platform).await;
+    outcome.created_earlier =
+        state.is_creating && topic.status.as_ref().is_none_or(|it| it.topic_id.is_none());
+    state.is_creating = outcome.created_earlier
+        || outcome.may_have_created
+        || matches!(outcome.done.first(), Some(topic::Step::Create(_)));
     if outcome.done.contains(&topic::Step::Release) {
         return Reconciled {
             next: Next::Settled,

@@ -109,6 +109,8 @@ pub struct Outcome {
     pub done: Vec<Step>,
     /// Whether the topic may have been created although nobody said so.
     pub may_have_created: bool,
+    /// Whether an earlier pass sent the creation, but could not record the topic.
+    pub created_earlier: bool,
     /// Why the next one was not.
     pub failure: Option<Refused>,
 }

@@ -1,7 +1,7 @@
 //! Says what a person reads about a Topic. Pure.
 
 use crds::conditions::{self, Condition, ConditionStatus, READY, RECONCILING, STALLED};
-use crds::topic::{Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
+use crds::topic::{CONFIG_LEFTOVER, Drift, ExistingPolicy, RECORDS_LOST, TopicReason};
 use crds::{Topic, TopicStatus};
 
 use super::{Observed, Outcome, Plan, Refused, Step};
@@ -36,6 +36,7 @@ pub fn status(
         status.partitions = Some(facts.partitions);
         status.replicas = Some(facts.replicas);
         status.moving_partitions = (seen.moving > 0).then_some(seen.moving);
+        note_leftovers(&mut status, topic, seen, now);
     }
     let is_gone = seen.topic.is_none()
         && old.topic_id.is_some()
@@ -76,6 +77,41 @@ pub fn status(
         conditions::set(&mut status.conditions, records_lost(topic, now));
     }
     status
+}
+
+/// `Merge` does not reset a setting that was removed from the spec: a shorter default retention would delete records.
+fn note_leftovers(status: &mut TopicStatus, topic: &Topic, seen: &Observed, now: Now) {
+    let Ok(declared) = super::settings(&topic.spec) else { return };
+    let is_left = |key: &&String| {
+        topic.spec.config_policy == crds::topic::ConfigPolicy::Merge
+            && !declared.contains_key(*key)
+            && !topic.spec.unmanaged_config.contains(key)
+            && seen.config.get(*key).is_some_and(|it| it.is_own)
+    };
+    status.leftover_config = status
+        .leftover_config
+        .iter()
+        .chain(&status.managed_config)
+        .filter(is_left)
+        .cloned()
+        .collect();
+    status.managed_config = declared.into_keys().collect();
+    if status.leftover_config.is_empty() {
+        return conditions::clear(&mut status.conditions, CONFIG_LEFTOVER);
+    }
+    let condition = Condition {
+        type_: CONFIG_LEFTOVER.to_owned(),
+        status: ConditionStatus::True,
+        reason: TopicReason::SettingsNotReset.as_str().to_owned(),
+        message: format!(
+            "removed from the spec but still in effect: {}; hint: set configPolicy: Strict to reset \
+             all unlisted settings, or add these to unmanagedConfig to keep them",
+            status.leftover_config.join(", ")
+        ),
+        observed_generation: topic.metadata.generation,
+        last_transition_time: now.rfc3339(),
+    };
+    conditions::set(&mut status.conditions, condition);
 }
 
 fn records_lost(topic: &Topic, now: Now) -> Condition {
@@ -127,7 +163,8 @@ fn verdict(
         return (TopicReason::MovingReplicas, "started changing the replication factor".to_owned());
     }
     let name = topic.topic_name();
-    let created = outcome.done.iter().any(|step| matches!(step, Step::Create(_)));
+    let created =
+        outcome.created_earlier || outcome.done.iter().any(|step| matches!(step, Step::Create(_)));
     match (created, &old.topic_id) {
         (true, _) => (TopicReason::Created, format!("{name} was created")),
         (false, None) => (TopicReason::Adopted, format!("{name} existed and was adopted")),
@@ -180,9 +217,12 @@ fn set_conditions(
 ) {
     use TopicReason as R;
     let (ready, reconciling, stalled) = match reason {
-        R::Created | R::Adopted | R::InSync | R::DriftCorrected | R::DeletedExternally => {
-            (true, false, false)
-        }
+        R::Created
+        | R::Adopted
+        | R::InSync
+        | R::DriftCorrected
+        | R::DeletedExternally
+        | R::SettingsNotReset => (true, false, false),
         R::Syncing | R::MovingReplicas | R::ClusterNotReady | R::StepFailed | R::Deleting => {
             (false, true, false)
         }

@@ -269,6 +269,8 @@ impl Redaction {
 
     fn annotations(&self, annotations: &mut Map<String, Value>) {
         annotations.remove(LAST_APPLIED);
+        // It repeats the pod template as text, with the values of its variables.
+        annotations.remove(operator::cluster::render::POOL_ANNOTATION);
         for (name, value) in annotations.iter_mut() {
             match KNOWN_ANNOTATIONS.iter().any(|known| name.contains(known)) {
                 true => self.value(value),

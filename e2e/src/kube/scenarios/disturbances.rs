@@ -17,7 +17,7 @@ use super::rolls::{
     AFTER_A_SILENCE, PAUSE_MAX, ROLL, ROLLS, change, is_ready, ready_pods, until_rolled,
 };
 use super::{are_in_sync, brokers, until_whole};
-use crate::cache::run;
+
 use crate::process::signal_to;
 
 pub(super) const ALL: &[Scenario] = &[
@@ -104,7 +104,7 @@ fn with_one_paused(stage: &mut Stage<'_>) -> Result<()> {
     let before = stage.pod_uids("demo")?;
     stage.signal("demo-2", "STOP")?;
     until("broker 2 is away", SOON, || {
-        Ok(stage.condition(KIND, "demo", "Ready")?.contains("Creating").then_some(()))
+        Ok(stage.condition(KIND, "demo", "Ready")?.contains("BrokerDown").then_some(()))
     })?;
     stage.kubectl(&["annotate", "pod", "demo-0", "demo-1", "klamm.io/restart=asked"])?;
     let why = until("the roll is held up", SOON, || {

@@ -8,14 +8,24 @@ use super::super::stage::until;
 use super::super::{Scenario, Stage};
 use super::{cluster, klamm, topic};
 
-pub(super) const ALL: &[Scenario] = &[Scenario {
-    number: 51,
-    name: "a cluster forms once: with one volume lost it heals, with two or three it says so, applied again it is the same",
-    limit: Duration::from_secs(400),
-    is_smoke: false,
-    needs_testbed: false,
-    run: forms_once,
-}];
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        number: 51,
+        name: "a cluster forms once: with one volume lost it heals, with two or three it says so, applied again it is the same",
+        limit: Duration::from_secs(400),
+        is_smoke: false,
+        needs_testbed: false,
+        run: forms_once,
+    },
+    Scenario {
+        number: 87,
+        name: "the kubectl plugin recovers a quorum from its one surviving voter",
+        limit: Duration::from_secs(500),
+        is_smoke: false,
+        needs_testbed: true,
+        run: recovers,
+    },
+];
 
 const KIND: &str = "cluster.klamm.io";
 const READY: Duration = Duration::from_secs(60);
@@ -55,6 +65,31 @@ fn forms_once(stage: &mut Stage<'_>) -> Result<()> {
         stays_lost(stage, &formed).with_context(|| format!("{how_many} volumes lost"))?;
     }
     Ok(())
+}
+
+fn recovers(stage: &mut Stage<'_>) -> Result<()> {
+    stage.apply(
+        &(super::cluster_with(3, "template: {terminationGracePeriodSeconds: 30}")
+            + &topic("orders", "partitions: 3, replicas: 3")),
+    )?;
+    stage.until_ready(KIND, "demo", "True", READY)?;
+    stage.until_ready("topic.klamm.io", "orders", "True", READY)?;
+    let (person, formed) = (super::pages::Person::new(stage)?, cluster_id(stage)?);
+    person.does(&format!("printf '{RECORD}' | kubectl klamm produce orders"))?;
+    let recover = |flags: &str| {
+        person
+            .does(&format!("kubectl klamm -n {} recover 0 --within 2m {flags}", stage.namespace()))
+    };
+    ensure!(
+        recover("--accept-data-loss").is_err_and(|it| it.to_string().contains("not QuorumLost"))
+    );
+    wipe(stage, &[1, 2])?;
+    stage.until_ready(KIND, "demo", "False QuorumLost", HEALS)?;
+    let shown = recover("").err().context("an inspection exits with 1")?.to_string();
+    ensure!(shown.contains("in term") && shown.contains("nothing was changed"), "{shown}");
+    stage.until_ready(KIND, "demo", "False QuorumLost", HEALS)?;
+    recover("--accept-data-loss --wait")?;
+    is_the_same(stage, &formed)
 }
 
 fn cluster_id(stage: &Stage<'_>) -> Result<String> {

@@ -30,21 +30,24 @@ use serde_json::{Value, json};
 
 use crate::security::BrokerTls;
 
+mod external;
 mod fnv;
 mod nodes;
+mod overrides;
 mod policies;
 mod services;
 mod settings;
 mod stateful_set;
 
 pub use nodes::{Node, give_votes, nodes, pod_of};
+pub(crate) use overrides::{claim_metadata, template_conflict};
 pub use settings::{are_replicated, as_declared, fenced, live, replicate, storage_limit};
 
 #[cfg(test)]
 mod tests;
 
 /// Longest name of a Cluster: what is made of it has to be a name in DNS, and a label.
-pub const NAME_MAX: usize = 40;
+pub const NAME_MAX: usize = crds::admission::CLUSTER_NAME_MAX;
 /// Which Cluster an object belongs to.
 pub const CLUSTER_LABEL: &str = "klamm.io/cluster";
 /// Which pool.
@@ -71,6 +74,10 @@ pub const POOL_ANNOTATION: &str = "klamm.io/pool";
 pub const ASLEEP_ANNOTATION: &str = "klamm.io/asleep";
 /// What an object was made from, as a hash: one that differs is made anew, also where a field went.
 pub const RENDERED_ANNOTATION: &str = "klamm.io/rendered";
+/// On a StatefulSet: the operator's image pull Secrets when the Cluster was created, separated by commas.
+pub const PULL_SECRETS_ANNOTATION: &str = "klamm.io/pull-secrets";
+/// On the Services and routes of an external listener: its name.
+pub const LISTENER_LABEL: &str = "klamm.io/listener";
 /// On pods whose internal listener is configured with TLS.
 pub const INTERNAL_TLS_ANNOTATION: &str = "klamm.io/internal-tls";
 /// The environment variable of a pod that holds its node's address.
@@ -106,6 +113,10 @@ pub struct Known {
     pub is_openshift: bool,
     /// Whether one or two brokers are to be left, and there were no more before: others only change places with them.
     pub are_few: bool,
+    /// The client listeners in the current pod template.
+    pub deployed_listeners: Vec<String>,
+    /// The image pull Secrets of pods whose template names none.
+    pub pull_secrets: Vec<String>,
     /// The content of the brokers' Secret, if the Cluster uses one.
     pub tls: Option<Rc<BrokerTls>>,
 }
@@ -117,8 +128,15 @@ pub fn render(cluster: &Cluster, known: &Known) -> Rendered {
     let mut objects = services::render(&of);
     objects.extend(policies::render(&of));
     let missing = services::missing_addresses(&of);
-    let is_whole = missing.is_empty() && known.obstacle.is_none();
+    // A new listener can be left out until it has its addresses, unless it may be meant to replace another.
+    let mut addressed = cluster.clone();
+    addressed.spec.listeners.retain(|it| !missing.contains(&it.name));
+    let is_kept = |name: &String| addressed.spec.listeners.iter().any(|it| it.name == *name);
+    let can_defer =
+        !known.deployed_listeners.is_empty() && known.deployed_listeners.iter().all(is_kept);
+    let is_whole = (missing.is_empty() || can_defer) && known.obstacle.is_none();
     if is_whole {
+        let of = Of { cluster: &addressed, ..of };
         let settings = settings::files(&of);
         objects.push(of.object(
             "v1",

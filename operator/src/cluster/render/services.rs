@@ -6,10 +6,7 @@ use crds::cluster::{Listener, ListenerType};
 use serde_json::{Value, json};
 
 use super::settings::listeners;
-use super::{HTTP_PORT, INTERNAL_PORT, Of, merge};
-
-/// Which broker a Service leads to.
-const POD_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+use super::{HTTP_PORT, INTERNAL_PORT, Of};
 
 pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
     let listeners = listeners(of);
@@ -26,7 +23,7 @@ pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
         }}),
     ));
     for listener in listeners.iter().filter(|it| it.type_ != ListenerType::Internal) {
-        objects.extend(outside(of, listener));
+        objects.extend(super::external::render(of, listener));
     }
     objects.push(of.object(
         "v1",
@@ -99,39 +96,6 @@ fn headless(of: &Of<'_>, listeners: &[&Listener]) -> Value {
     )
 }
 
-/// A Service for the way in, and one for each broker.
-fn outside(of: &Of<'_>, listener: &Listener) -> Vec<Value> {
-    let kind = match listener.type_ {
-        ListenerType::LoadBalancer => "LoadBalancer",
-        ListenerType::NodePort | ListenerType::Internal => "NodePort",
-    };
-    let service = |name: &str, selector: Value, is_one: bool| {
-        of.object(
-            "v1",
-            "Service",
-            name,
-            json!({
-                "metadata": { "annotations": listener.annotations },
-                "spec": {
-                    "type": kind,
-                    "selector": selector,
-                    // A broker that is not ready is reached all the same: it tells its clients where to go.
-                    "publishNotReadyAddresses": is_one,
-                    "ports": [port(&listener.name, listener.port)],
-                },
-            }),
-        )
-    };
-    let name = of.name(&listener.name);
-    let mut services = vec![service(&name, of.selector(), false)];
-    for node in of.nodes.iter().filter(|node| node.is_broker()) {
-        let mut selector = of.selector();
-        merge(&mut selector, json!({ POD_LABEL: node.pod(of.cluster_name()) }));
-        services.push(service(&format!("{name}-{}", node.id), selector, true));
-    }
-    services
-}
-
-fn port(name: &str, port: i32) -> Value {
+pub(super) fn port(name: &str, port: i32) -> Value {
     json!({ "name": name, "port": port, "targetPort": name, "protocol": "TCP", "appProtocol": "tcp" })
 }

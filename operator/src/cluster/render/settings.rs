@@ -163,7 +163,9 @@ fn lines(of: &Of<'_>, node: &Node) -> BTreeMap<String, String> {
     let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
     set("node.id", node.id.to_string());
     set("klamm.cluster.id", of.known.cluster_id.clone());
-    let formation = if of.known.is_formed { "join" } else { "initial" };
+    // A single ephemeral broker starts empty with each pod, and has no peer that it could diverge from.
+    let starts_empty = of.cluster.spec.storage.ephemeral && of.nodes.len() == 1;
+    let formation = if of.known.is_formed && !starts_empty { "join" } else { "initial" };
     set("klamm.formation", formation.to_owned());
     if fenced(of.cluster) == Some(node.id) {
         set(FENCED, "true".to_owned());
@@ -204,12 +206,12 @@ fn lines(of: &Of<'_>, node: &Node) -> BTreeMap<String, String> {
 
 /// What clients of `listener` are told of this broker.
 fn address(of: &Of<'_>, node: &Node, listener: &Listener) -> (String, u16) {
-    let port = u16::try_from(listener.port).unwrap_or_default();
-    let told = listener.advertised_host.as_ref();
-    let told = told.map(|host| host.replace("{id}", &node.id.to_string()));
+    let port =
+        listener.port_of(Some(node.id)).and_then(|it| u16::try_from(it).ok()).unwrap_or_default();
+    let told = listener.host_of(node.id);
     match listener.type_ {
         ListenerType::Internal => (told.unwrap_or_else(|| host(of, node)), port),
-        ListenerType::NodePort | ListenerType::LoadBalancer => {
+        _ => {
             // `render` does not come here before they are known.
             let found = of.known.outside.get(&(listener.name.clone(), node.id)).cloned();
             let (host, port) = found.unwrap_or_default();
@@ -230,7 +232,9 @@ fn capacity(of: &Of<'_>, node: &Node) -> Quantity {
     // What does not read as an amount must not lift the limit.
     let reads = |it: &Quantity| it.bytes().is_ok();
     let known = of.known.capacities.get(&node.pod(name)).cloned().filter(reads);
-    known.or_else(|| made().filter(reads)).unwrap_or_else(|| of.cluster.spec.storage.size.clone())
+    known
+        .or_else(|| made().filter(reads))
+        .unwrap_or_else(|| of.cluster.spec.storage_of(node.pool.as_deref()).0.clone())
 }
 
 /// What a broker may store on a volume of so many bytes. It is never all ours: a file system keeps a twentieth for itself.

@@ -13,7 +13,7 @@ use super::settings::{BUCKET_CA, BUCKET_KEYS, DATA, LAYOUT, fingerprint, listene
 use super::{
     ASLEEP_ANNOTATION, CLUSTER_ID_LABEL, DECLARED_IMAGE_ANNOTATION, FORWARD_PORT, HTTP_PORT,
     INTERNAL_PORT, INTERNAL_TLS_ANNOTATION, NODE_ADDRESS, Node, Of, POOL_ANNOTATION, POOL_LABEL,
-    SETTINGS_ANNOTATION, merge,
+    PULL_SECRETS_ANNOTATION, SETTINGS_ANNOTATION, merge, overrides,
 };
 use crate::security::{self, settings::referenced_secrets};
 
@@ -45,9 +45,15 @@ fn set(of: &Of<'_>, name: &str, nodes: &[&Node]) -> Value {
     if let Some(pool) = pool {
         merge(&mut selector, json!({ POOL_LABEL: pool }));
     }
-    let claims =
-        of.known.claims.get(name).cloned().unwrap_or_else(|| json!([claim(of, &selector)]));
+    let claims = if of.cluster.spec.storage.ephemeral {
+        json!([])
+    } else {
+        of.known.claims.get(name).cloned().unwrap_or_else(|| json!([claim(of, &selector)]))
+    };
     let mut noted = json!({});
+    if !of.known.pull_secrets.is_empty() {
+        noted[PULL_SECRETS_ANNOTATION] = json!(of.known.pull_secrets.join(","));
+    }
     if let Some(image) = &of.cluster.spec.image {
         noted[DECLARED_IMAGE_ANNOTATION] = json!(image);
     }
@@ -75,7 +81,7 @@ fn set(of: &Of<'_>, name: &str, nodes: &[&Node]) -> Value {
 }
 
 fn claim(of: &Of<'_>, selector: &Value) -> Value {
-    let storage = &of.cluster.spec.storage;
+    let (size, class) = of.cluster.spec.storage_of(selector[POOL_LABEL].as_str());
     let mut labels = of.labels();
     merge(&mut labels, selector.clone());
     merge(&mut labels, json!({ CLUSTER_ID_LABEL: of.known.cluster_id }));
@@ -85,10 +91,11 @@ fn claim(of: &Of<'_>, selector: &Value) -> Value {
         "metadata": { "name": "data", "labels": labels },
         "spec": {
             "accessModes": ["ReadWriteOnce"],
-            "resources": { "requests": { "storage": storage.size.0 } },
+            "resources": { "requests": { "storage": size.0 } },
         },
     });
-    if let Some(class) = &storage.storage_class_name {
+    merge(&mut claim["metadata"], overrides::claim_metadata(&of.cluster.spec));
+    if let Some(class) = class {
         claim["spec"]["storageClassName"] = json!(class);
     }
     claim
@@ -132,10 +139,20 @@ fn pod(of: &Of<'_>, template: &Template, selector: &Value, roles: PoolRoles) -> 
     if let Some(class) = &template.priority_class_name {
         add("priorityClassName", json!(class));
     }
-    if !template.image_pull_secrets.is_empty() {
-        let names = template.image_pull_secrets.iter().map(|name| json!({ "name": name }));
-        add("imagePullSecrets", names.collect());
+    if let Some(names) =
+        [&template.image_pull_secrets, &of.known.pull_secrets].into_iter().find(|it| !it.is_empty())
+    {
+        add("imagePullSecrets", names.iter().map(|name| json!({ "name": name })).collect());
     }
+    if of.cluster.spec.storage.ephemeral {
+        let (size, _) = of.cluster.spec.storage_of(selector[POOL_LABEL].as_str());
+        overrides::append(
+            &mut spec,
+            "volumes",
+            &[json!({ "name": "data", "emptyDir": { "sizeLimit": size } })],
+        );
+    }
+    overrides::apply(&mut spec, template);
     json!({ "metadata": { "labels": labels, "annotations": annotations }, "spec": spec })
 }
 

@@ -143,6 +143,7 @@ fn pools_have_ids_of_their_own_and_controllers_vote_first() {
         ordinals: None,
         roles,
         template: None,
+        storage: None,
     };
     let mut spec: ClusterSpec = three().spec;
     spec.replicas = None;

@@ -29,11 +29,15 @@ pub(super) enum Watched {
     ConfigMap,
     Budget,
     Policy,
+    Ingress,
+    TlsRoute,
 }
 
 impl Watched {
     /// All of them, in the order in which they are first listed.
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 13] = [
+        Self::Ingress,
+        Self::TlsRoute,
         Self::StatefulSet,
         Self::Pod,
         Self::Claim,
@@ -61,6 +65,8 @@ impl Watched {
             Self::ConfigMap => ("", "v1", "ConfigMap", "configmaps"),
             Self::Budget => ("policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets"),
             Self::Policy => ("networking.k8s.io", "v1", "NetworkPolicy", "networkpolicies"),
+            Self::Ingress => ("networking.k8s.io", "v1", "Ingress", "ingresses"),
+            Self::TlsRoute => ("gateway.networking.k8s.io", "v1", "TLSRoute", "tlsroutes"),
         }
     }
 
@@ -77,7 +83,9 @@ impl Watched {
             | Self::Service
             | Self::ConfigMap
             | Self::Budget
-            | Self::Policy => None,
+            | Self::Policy
+            | Self::Ingress
+            | Self::TlsRoute => None,
         }
     }
 
@@ -293,7 +301,14 @@ impl Cache {
         rendered: &render::Rendered,
     ) -> Vec<Rc<Value>> {
         let key = crds::resource::key(Kind::Cluster, &cluster.metadata);
-        let kinds = [Watched::Service, Watched::ConfigMap, Watched::Budget, Watched::Policy];
+        let kinds = [
+            Watched::Service,
+            Watched::ConfigMap,
+            Watched::Budget,
+            Watched::Policy,
+            Watched::Ingress,
+            Watched::TlsRoute,
+        ];
         let all = kinds.into_iter().flat_map(|watched| self.of_cluster(watched, &key));
         let is_rendered = |live: &Rc<Value>| {
             rendered.objects.iter().any(|it| {

@@ -1,7 +1,7 @@
 //! What happened, for people: Events of the API server, folded by it and by us.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,13 +14,16 @@ use super::Event;
 
 /// Events that wait to be sent; those that are too many are dropped, the oldest first, and warnings last.
 const WAITING_MAX: usize = 32;
+/// How many different texts are remembered for folding.
+const RECORDERS_MAX: usize = 256;
 /// How long one waits after the one before: a thousand Topics at once are to be made, not talked about. Each has a status
 /// that says the same.
 const BETWEEN: Duration = Duration::from_millis(50);
 
 /// Tells what happened.
 pub(super) struct Events {
-    recorder: Recorder,
+    client: Client,
+    reporter: Reporter,
     waiting: RefCell<VecDeque<(Rc<Resource>, Event)>>,
     wake: tokio::sync::Notify,
 }
@@ -31,11 +34,7 @@ impl Events {
             controller: "klamm-operator".to_owned(),
             instance: Some(instance.to_owned()),
         };
-        Self {
-            recorder: Recorder::new(client, reporter),
-            waiting: RefCell::default(),
-            wake: tokio::sync::Notify::new(),
-        }
+        Self { client, reporter, waiting: RefCell::default(), wake: tokio::sync::Notify::new() }
     }
 
     /// Tells it, soon.
@@ -53,6 +52,8 @@ impl Events {
 
     /// Sends what is to be told, for ever. `may_write`: whether we hold the lease.
     pub(super) async fn send(&self, clock: &dyn Clock, may_write: impl Fn() -> bool) {
+        // A recorder folds Events of one reason into a series that keeps its first text, so each text has its own.
+        let mut recorders = BTreeMap::new();
         loop {
             let next = self.waiting.borrow_mut().pop_front();
             let Some((about, event)) = next else {
@@ -76,7 +77,13 @@ impl Events {
                 note: Some(event.message.chars().take(1024).collect()),
                 secondary: None,
             };
-            if let Err(error) = self.recorder.publish(&sent, &reference).await {
+            if recorders.len() == RECORDERS_MAX {
+                recorders.clear();
+            }
+            let recorder = recorders
+                .entry(event.message)
+                .or_insert_with(|| Recorder::new(self.client.clone(), self.reporter.clone()));
+            if let Err(error) = recorder.publish(&sent, &reference).await {
                 tracing::debug!(%error, resource = %event.about, "cannot publish an Event");
             }
             clock.sleep(BETWEEN).await;

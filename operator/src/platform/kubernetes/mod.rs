@@ -38,8 +38,10 @@ use crate::now::Now;
 use crate::reconcile::Next;
 use crate::security::SecurityPlatform;
 
+mod admission;
 mod cache;
 mod check;
+mod diagnosis;
 mod events;
 #[cfg(test)]
 mod fake;
@@ -49,6 +51,7 @@ mod lease;
 mod machines;
 mod metrics;
 mod pods;
+mod rejected;
 mod release;
 mod requests;
 mod run;
@@ -95,6 +98,10 @@ pub(crate) struct Kubernetes {
     events: Events,
     admins: RefCell<BTreeMap<Key, security::Connection>>,
     security: security::Security,
+    diagnoses: diagnosis::Diagnoses,
+    rejected: rejected::Rejected,
+    /// The image pull Secrets of new Clusters.
+    pull_secrets: Vec<String>,
     /// The volume claims that may not have the size that was asked for last, by uid, and until when they are not asked again.
     cannot_grow: RefCell<BTreeMap<String, (String, Duration)>>,
     /// What has happened, for the metrics.
@@ -114,6 +121,15 @@ impl Kubernetes {
         known.image = pods::image(cluster, &cache).unwrap_or_else(|| self.image.clone());
         known.operator_namespace.clone_from(&self.namespace);
         known.is_openshift = self.is_openshift.get();
+        // Like the image, they are fixed at creation, so that changing the operator restarts no broker.
+        known.pull_secrets = match cache.sets_of(cluster).first() {
+            Some(set) => {
+                let noted =
+                    set["metadata"]["annotations"][render::PULL_SECRETS_ANNOTATION].as_str();
+                noted.into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect()
+            }
+            None => self.pull_secrets.clone(),
+        };
         let active = self.security.active(cluster);
         known.tls = active.tls;
         known.obstacle = known.obstacle.or(active.blocked);
@@ -147,14 +163,21 @@ impl Kubernetes {
     async fn run_brokers(&self, cluster: &Cluster) -> Result<(), PlatformError> {
         let (cluster, _) = &self.possible(cluster).map_err(PlatformError::Invalid)?;
         let (rendered, missing) = self.wanted(cluster);
-        for object in &missing {
+        let now = self.world.clock.tick();
+        for object in missing.iter().filter(|it| self.rejected.is_due(it, now)) {
             let live = self.cache.borrow().object(object);
             // First: who dies in between finds them again.
             let misled = pods::misled(object, live.as_deref(), &self.cache.borrow());
             for pod in misled {
                 self.writer.ask_for_restart(&pod).await?;
             }
-            let version = self.writer.apply(object, live.as_deref()).await?;
+            let version = match self.writer.apply(object, live.as_deref()).await {
+                Ok(version) => version,
+                Err(error) => {
+                    self.rejected.tolerate(object, error, now)?;
+                    continue;
+                }
+            };
             if let Some(warning) =
                 live.and_then(|live| drift_warning(object, &live, version.as_deref()))
             {
@@ -167,6 +190,11 @@ impl Kubernetes {
             self.writer.mark(&claim, render::FORMED_LABEL).await?;
         }
         self.grow_volumes(cluster).await?;
+        let claims = volumes::unlabeled_claims(cluster, &self.cache.borrow());
+        for claim in claims {
+            let metadata = render::claim_metadata(&cluster.spec);
+            self.writer.merge(&claim, serde_json::json!({ "metadata": metadata })).await?;
+        }
         // What is no longer rendered: the Services of a listener that went, the budget of one who wants none.
         let superfluous = self.cache.borrow().superfluous(cluster, &rendered);
         for object in superfluous {
@@ -301,6 +329,18 @@ fn awaited(rendered: &render::Rendered) -> Option<String> {
         .then(|| format!("waiting for Kubernetes to assign an address to listener {names}"))
 }
 
+/// Why a Gateway has refused one of the Cluster's TLSRoutes, if one has.
+fn unaccepted_route(cluster: &Cluster, cache: &Cache) -> Option<String> {
+    let routes =
+        cache.of_cluster(Watched::TlsRoute, &crds::resource::key(Kind::Cluster, &cluster.metadata));
+    routes.iter().find_map(|route| {
+        let parents = route["status"]["parents"].as_array()?.iter();
+        let mut conditions = parents.filter_map(|it| it["conditions"].as_array()).flatten();
+        let refused = conditions.find(|it| it["type"] == "Accepted" && it["status"] == "False")?;
+        Some(format!("{} is not accepted: {}", write::named(route), refused["message"].as_str()?))
+    })
+}
+
 /// Why nothing can be made of this Cluster's name.
 fn bad_name(cluster: &Cluster) -> Option<String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
@@ -308,7 +348,7 @@ fn bad_name(cluster: &Cluster) -> Option<String> {
     (!is_label).then(|| {
         format!(
             "the name {name} cannot be used for pods: it must have at most {} letters, digits and \
-             hyphens; hint: create a Cluster with a shorter name",
+             hyphens, and no dot; hint: create a Cluster with another name",
             render::NAME_MAX
         )
     })
@@ -342,7 +382,11 @@ impl Platform for Kubernetes {
         let superfluous = cache.superfluous(cluster, &rendered);
         let unmarked = volumes::unmarked_claims(cluster, &cache);
         let may_be = pods::as_it_may_be(cluster, &cache);
-        let waits = self.known(cluster).obstacle.or_else(|| awaited(&rendered));
+        let blocked = awaited(&rendered)
+            .filter(|_| !rendered.is_whole)
+            .map(|it| it + "; changes to the brokers wait for it");
+        let waits = self.known(cluster).obstacle.or(blocked);
+        let rejected = missing.iter().find_map(|it| self.rejected.failure(it));
         let mut running = match (
             pods::running(&may_be, &cluster.spec, &cache, self.world.clock.wall_ms()),
             &waits,
@@ -353,12 +397,16 @@ impl Platform for Kubernetes {
         let image = cluster.spec.image.clone().or_else(|| pods::image(cluster, &cache));
         running.upgrade = image.filter(|it| *it != self.image).map(|_| self.image.clone());
         running.smaller = volumes::smaller_than_declared(&may_be, &cache);
-        running.failure = running.failure.or(waits.map(BrokerFailure::Starting)).or(unmet);
-        running.is_as_wanted = missing.is_empty()
-            && cache.sets_of(cluster).iter().all(|set| pods::is_observed(set))
-            && superfluous.is_empty()
-            && unmarked.is_empty()
-            && self.to_grow(cluster).is_empty();
+        running.pending = awaited(&rendered).or_else(|| unaccepted_route(cluster, &cache));
+        running.failure =
+            running.failure.or(rejected).or(waits.map(BrokerFailure::Starting)).or(unmet);
+        running.is_as_wanted =
+            !missing.iter().any(|it| self.rejected.is_due(it, self.world.clock.tick()))
+                && volumes::unlabeled_claims(cluster, &cache).is_empty()
+                && cache.sets_of(cluster).iter().all(|set| pods::is_observed(set))
+                && superfluous.is_empty()
+                && unmarked.is_empty()
+                && self.to_grow(cluster).is_empty();
         Some(running)
     }
 
@@ -368,6 +416,22 @@ impl Platform for Kubernetes {
 
     fn stop_brokers<'a>(&'a self, cluster: &'a Cluster) -> Working<'a, ()> {
         Box::pin(self.stop_brokers(cluster))
+    }
+
+    fn diagnose<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        running: &'a Running,
+    ) -> Working<'a, Option<BrokerFailure>> {
+        Box::pin(async move { Ok(self.find_cause(cluster, running).await) })
+    }
+
+    fn check_replacement<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        node: &'a RunningNode,
+    ) -> Working<'a, Option<String>> {
+        Box::pin(self.dry_run_pod(cluster, node))
     }
 
     fn restart_node<'a>(&'a self, cluster: &'a Cluster, node: &'a RunningNode) -> Working<'a, ()> {

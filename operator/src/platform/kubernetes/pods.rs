@@ -35,6 +35,7 @@ pub(super) fn known(cluster: &Cluster, cache: &Cache) -> Known {
     let (claims, going): (Vec<_>, Vec<_>) = cache
         .of_cluster(Watched::Claim, &key)
         .into_iter()
+        .filter(|_| !cluster.spec.storage.ephemeral)
         .partition(|claim| claim["metadata"]["deletionTimestamp"].is_null());
     // A pod that was made now would take up a volume that vanishes under it, or wait for it.
     let obstacle = (!going.is_empty() && nothing_runs(&key, cache)).then(|| {
@@ -61,13 +62,21 @@ pub(super) fn known(cluster: &Cluster, cache: &Cache) -> Known {
         // Volumes know best whose they are: they may be older than this Cluster.
         cluster_id: of_claims.or(said).or(former).unwrap_or_else(|| id_of(uid)),
         is_formed,
-        outside: outside(cluster, &key, cache),
+        outside: outside(&as_it_may_be(cluster, cache), &key, cache),
+        deployed_listeners: sets.iter().flat_map(|set| client_ports(set)).collect(),
         claims: templates.collect(),
         capacities: claims.iter().filter_map(|it| capacity(it)).collect(),
         obstacle,
         are_few: !were_replicated && !render::replicate(&render::nodes(&cluster.spec)),
         ..Known::default()
     }
+}
+
+/// The names of the client listeners in a StatefulSet's template.
+fn client_ports(set: &Value) -> impl Iterator<Item = String> {
+    let ports = broker_of(&set["spec"]["template"]["spec"]["containers"])["ports"].as_array();
+    let names = ports.into_iter().flatten().filter_map(|port| port["name"].as_str());
+    names.filter(|name| !["internal", "forward", "http"].contains(name)).map(str::to_owned)
 }
 
 /// Whether there is neither a StatefulSet nor a pod that stays.
@@ -159,13 +168,15 @@ fn outside(
             let Some(service) = services.iter().find(|it| it["metadata"]["name"] == *wanted) else {
                 continue;
             };
-            let address = match listener.type_ {
-                ListenerType::Internal => None,
-                ListenerType::NodePort => node_port(service).map(|port| (None, port)),
-                ListenerType::LoadBalancer => {
-                    balancer(service, listener.port).map(|(host, port)| (Some(host), port))
-                }
+            let port = listener.port_of(Some(node.id)).and_then(|it| u16::try_from(it).ok());
+            let declared = listener.host_of(node.id);
+            let host = match listener.type_ {
+                ListenerType::Internal => continue,
+                ListenerType::NodePort => Some(declared),
+                ListenerType::LoadBalancer => declared.or_else(|| balancer(service)).map(Some),
+                _ => Some(declared.or_else(|| Some(format!("{wanted}.{}.svc", key.namespace)))),
             };
+            let address = host.zip(port.or_else(|| node_port(service)));
             if let Some(address) = address {
                 found.insert((listener.name.clone(), node.id), address);
             }
@@ -178,10 +189,9 @@ fn node_port(service: &Value) -> Option<u16> {
     u16::try_from(service["spec"]["ports"][0]["nodePort"].as_u64()?).ok()
 }
 
-fn balancer(service: &Value, port: i32) -> Option<(String, u16)> {
+fn balancer(service: &Value) -> Option<String> {
     let ingress = &service["status"]["loadBalancer"]["ingress"][0];
-    let host = ingress["hostname"].as_str().or(ingress["ip"].as_str())?;
-    Some((host.to_owned(), u16::try_from(port).ok()?))
+    ingress["hostname"].as_str().or(ingress["ip"].as_str()).map(str::to_owned)
 }
 
 /// The Cluster as it may be carried out now: also with the nodes that there are and that are declared no more, be it
@@ -359,6 +369,10 @@ pub(super) fn running(
     };
     let (staying, fenced) = (render::nodes(declared), render::fenced(cluster));
     let claims = cache.of_cluster(Watched::Claim, &key);
+    // A single ephemeral broker is expected to lose its data.
+    let holds_data_in_pods = cluster.spec.storage.ephemeral
+        && nodes.len() > 1
+        && cluster.status.as_ref().is_some_and(|it| it.cluster_id.is_some());
     let runs = |node: &render::Node| {
         let is_leaving = !staying.iter().any(|it| it.id == node.id);
         let name = node.pod(name);
@@ -379,8 +393,9 @@ pub(super) fn running(
             is_broker: node.is_broker(),
             machine: pod["spec"]["nodeName"].as_str().map(str::to_owned),
             stuck: stuck(pod, now_ms),
-            is_losing_volume: !pod["spec"]["nodeName"].is_null()
-                && claim.is_some_and(|it| is_going(it)),
+            is_losing_volume: (!pod["spec"]["nodeName"].is_null()
+                && claim.is_some_and(|it| is_going(it)))
+                || (holds_data_in_pods && has_started(pod)),
             is_leaving,
             storage_limit: claim
                 .and_then(|it| capacity(it)?.1.bytes().ok())
@@ -389,7 +404,9 @@ pub(super) fn running(
             is_outdated: is_other
                 || (is_fenced && is_ready)
                 || !meta["annotations"][render::RESTART_ANNOTATION].is_null()
-                || (!is_running && waits_in_vain(pod, claim.map(|it| &**it), now_ms)),
+                || (!is_running
+                    && !cluster.spec.storage.ephemeral
+                    && waits_in_vain(pod, claim.map(|it| &**it), now_ms)),
             pod: name,
         }
     };
@@ -401,6 +418,8 @@ pub(super) fn running(
         nodes: nodes.iter().map(runs).collect(),
         upgrade: None,
         smaller: None,
+        pending: None,
+        rack_unknown: rack_unknown(cluster, &pods),
         failure: worst,
         listeners: listeners(cluster, cache),
         selector: Some(format!(
@@ -425,6 +444,21 @@ fn waits_in_vain(pod: &Value, claim: Option<&Value>, now_ms: i64) -> bool {
             made.is_some_and(|made| now_ms - made > SEEN_LATE_MS)
         }
     }
+}
+
+fn has_started(pod: &Value) -> bool {
+    broker_of(&pod["status"]["containerStatuses"])["containerID"].is_string()
+}
+
+fn rack_unknown(cluster: &Cluster, pods: &[Rc<Value>]) -> Option<String> {
+    let label = cluster.spec.rack.as_ref()?.topology_key.label();
+    let pod =
+        pods.iter().find(|pod| is_running(pod) && pod["metadata"]["labels"][label].is_null())?;
+    Some(format!(
+        "{} has no label {label}, so its broker has no rack; hint: spec.rack needs Kubernetes 1.35 \
+         or later, and that label on every node",
+        pod["metadata"]["name"].as_str()?
+    ))
 }
 
 /// Whether somebody has deleted an object that is still there.
@@ -481,6 +515,24 @@ fn failure(pod: &Value) -> Option<(u8, BrokerFailure)> {
             None => (3, BrokerFailure::Down(why)),
         });
     }
+    for other in ["initContainerStatuses", "containerStatuses"]
+        .into_iter()
+        .filter_map(|key| status[key].as_array())
+        .flatten()
+    {
+        let text = |key: &str| other["state"]["waiting"][key].as_str().unwrap_or_default();
+        if STUCK.contains(&text("reason")) || text("reason") == CRASHING {
+            return Some((
+                2,
+                BrokerFailure::Down(format!(
+                    "{name}, container {}: {}: {}",
+                    other["name"],
+                    text("reason"),
+                    text("message")
+                )),
+            ));
+        }
+    }
     if let Some(unscheduled) = unscheduled(pod) {
         let why = unscheduled["message"].as_str().unwrap_or_default();
         return Some((1, BrokerFailure::Starting(format!("{name} is not scheduled yet: {why}"))));
@@ -511,12 +563,17 @@ fn listeners(cluster: &Cluster, cache: &Cache) -> Vec<ListenerStatus> {
     }
     let of = |listener: &crds::cluster::Listener| match listener.type_ {
         ListenerType::Internal => inside(&listener.name, listener.port),
-        ListenerType::NodePort | ListenerType::LoadBalancer => {
+        _ => {
+            if let Some((host, port)) = listener.bootstrap_host.as_ref().zip(listener.port_of(None))
+            {
+                return ListenerStatus {
+                    name: listener.name.clone(),
+                    bootstrap: format!("{host}:{port}"),
+                };
+            }
             let brokers = outside.iter().filter(|((name, _), _)| *name == listener.name);
             let address = |((_, id), (host, port)): (&(String, i32), &(Option<String>, u16))| {
-                let named = listener.advertised_host.as_ref();
-                let named = named.map(|it| it.replace("{id}", &id.to_string()));
-                let host = named.or_else(|| host.clone()).or_else(|| node_address(*id))?;
+                let host = host.clone().or_else(|| node_address(*id))?;
                 Some(format!("{host}:{port}"))
             };
             let bootstrap: Vec<String> = brokers.filter_map(address).take(16).collect();

@@ -35,6 +35,8 @@ pub struct Options {
     pub identity: String,
     /// The image of brokers whose Cluster names none.
     pub image: String,
+    /// The image pull Secrets of new Clusters whose template names none.
+    pub pull_secrets: Vec<String>,
     /// Where probes and metrics are served; nowhere if there is none.
     pub http: Option<std::net::SocketAddr>,
 }
@@ -99,6 +101,9 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
         writer: Writer::new(client.clone(), Rc::new(move || holds.holds())),
         events: Events::new(client.clone(), &options.identity),
         admins: RefCell::default(),
+        diagnoses: super::diagnosis::Diagnoses::default(),
+        rejected: super::rejected::Rejected::default(),
+        pull_secrets: options.pull_secrets.clone(),
         security: super::security::Security::default(),
         cannot_grow: RefCell::default(),
         counts: Counts::default(),

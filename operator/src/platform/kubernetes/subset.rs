@@ -33,6 +33,9 @@ fn at(wanted: &Value, live: &Value, field: &str) -> bool {
         (Value::String(wanted), Value::String(live)) => {
             wanted == live || same_amount(wanted, live, field)
         }
+        (Value::Number(wanted), Value::String(live)) => {
+            same_amount(&wanted.to_string(), live, field)
+        }
         (wanted, live) => wanted == live,
     }
 }
@@ -53,12 +56,13 @@ fn is_nothing(value: &Value) -> bool {
 
 /// `1024Mi` is written as `1Gi`, `0.5` of a core as `500m`.
 fn same_amount(one: &str, other: &str, field: &str) -> bool {
-    let is_amount = matches!(field, "cpu" | "memory" | "storage" | "ephemeral-storage");
+    let is_amount =
+        matches!(field, "cpu" | "memory" | "storage" | "ephemeral-storage" | "sizeLimit");
     is_amount && millis(one).is_some_and(|one| millis(other) == Some(one))
 }
 
 /// An amount in thousandths of its unit.
-fn millis(text: &str) -> Option<i128> {
+pub(super) fn millis(text: &str) -> Option<i128> {
     if let Some(number) = text.strip_suffix('m') {
         return number.parse().ok();
     }

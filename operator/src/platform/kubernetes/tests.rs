@@ -18,6 +18,7 @@ use crate::Reconciler;
 use crate::now::Now;
 use crate::platform::Platform;
 
+mod listeners;
 mod metrics;
 mod pods;
 mod security;
@@ -35,6 +36,10 @@ struct Bench {
 
 impl Bench {
     fn new(image: &str, server: ApiServer) -> Self {
+        Self::with_pull_secrets(image, server, Vec::new())
+    }
+
+    fn with_pull_secrets(image: &str, server: ApiServer, pull_secrets: Vec<String>) -> Self {
         let leads = Rc::new(Cell::new(true));
         let may_write = leads.clone();
         let kubernetes = Rc::new(Kubernetes {
@@ -43,6 +48,9 @@ impl Bench {
             writer: Writer::new(server.client(), Rc::new(move || may_write.get())),
             events: Events::new(server.client(), "operator-0"),
             admins: RefCell::default(),
+            diagnoses: super::diagnosis::Diagnoses::default(),
+            rejected: super::rejected::Rejected::default(),
+            pull_secrets,
             security: super::security::Security::default(),
             cannot_grow: RefCell::default(),
             counts: Counts::default(),
@@ -463,6 +471,7 @@ fn whatever_is_held_is_let_go_also_while_others_change_it() {
             identity: "somebody".to_owned(),
             image: String::new(),
             http: None,
+            pull_secrets: Vec::new(),
         };
         let (client, world) = (bench.server.client(), &bench.kubernetes.world);
         let released = release_all(&client, world, &options, Rc::new(|| true)).await;

@@ -18,12 +18,12 @@ const NAMED_MAX: usize = 8;
 
 impl Kubernetes {
     /// The volume claims that ask for less than is declared, but for those that may not grow.
-    pub(super) fn to_grow(&self, cluster: &Cluster) -> Vec<Rc<Value>> {
+    pub(super) fn to_grow(&self, cluster: &Cluster) -> Vec<(Rc<Value>, String)> {
         let cache = self.cache.borrow();
-        let declared = cluster.spec.storage.size.0.as_str();
+
         let mut small = small_claims(&pods::as_it_may_be(cluster, &cache), &cache);
         let (refused, now) = (self.cannot_grow.borrow(), self.world.clock.tick());
-        small.retain(|claim| {
+        small.retain(|(claim, declared)| {
             let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
             refused.get(uid).is_none_or(|(size, until)| size != declared || *until <= now)
         });
@@ -31,9 +31,8 @@ impl Kubernetes {
     }
 
     pub(super) async fn grow_volumes(&self, cluster: &Cluster) -> Result<(), PlatformError> {
-        let size = &cluster.spec.storage.size.0;
-        for claim in self.to_grow(cluster) {
-            match self.writer.grow(&claim, size).await {
+        for (claim, size) in self.to_grow(cluster) {
+            match self.writer.grow(&claim, &size).await {
                 Ok(()) => {}
                 // Its StorageClass does not allow it, or a quota, or a webhook. Another size is another question.
                 Err(PlatformError::Forbidden(why) | PlatformError::Invalid(why)) => {
@@ -44,7 +43,7 @@ impl Kubernetes {
                     );
                     let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
                     let until = self.world.clock.tick() + REFUSED_FOR;
-                    self.cannot_grow.borrow_mut().insert(uid.to_owned(), (size.clone(), until));
+                    self.cannot_grow.borrow_mut().insert(uid.to_owned(), (size, until));
                 }
                 Err(error) => return Err(error),
             }
@@ -115,14 +114,24 @@ fn used_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
     cache.claims_of(cluster).into_iter().filter(is_used).collect()
 }
 
-/// Those of them that ask for less than is declared. One without a volume cannot ask for another size.
-fn small_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
-    let Ok(declared) = cluster.spec.storage.size.bytes() else { return Vec::new() };
-    let is_small = |claim: &Rc<Value>| {
-        let asked = asked_for(claim).and_then(|it| Quantity(it.to_owned()).bytes().ok());
-        claim["status"]["phase"] == "Bound" && asked.is_some_and(|asked| asked < declared)
+/// Those of them that ask for less than is declared, with that size. One without a volume cannot ask for another size.
+fn small_claims(cluster: &Cluster, cache: &Cache) -> Vec<(Rc<Value>, String)> {
+    let with_size = |claim: Rc<Value>| {
+        let (declared, _) =
+            cluster.spec.storage_of(claim["metadata"]["labels"][render::POOL_LABEL].as_str());
+        let asked = Quantity(asked_for(&claim)?.to_owned()).bytes().ok()?;
+        (claim["status"]["phase"] == "Bound" && asked < declared.bytes().ok()?)
+            .then(|| (claim, declared.0.clone()))
     };
-    used_claims(cluster, cache).into_iter().filter(is_small).collect()
+    used_claims(cluster, cache).into_iter().filter_map(with_size).collect()
+}
+
+/// The claims that lack labels or annotations from `spec.storage`.
+pub(super) fn unlabeled_claims(cluster: &Cluster, cache: &Cache) -> Vec<Rc<Value>> {
+    let wanted = render::claim_metadata(&cluster.spec);
+    let mut claims = used_claims(cluster, cache);
+    claims.retain(|claim| !super::subset::holds(&wanted, &claim["metadata"]));
+    claims
 }
 
 fn asked_for(claim: &Value) -> Option<&str> {
@@ -132,11 +141,11 @@ fn asked_for(claim: &Value) -> Option<&str> {
 /// In which way volumes are smaller than declared, if so.
 pub(super) fn smaller_than_declared(cluster: &Cluster, cache: &Cache) -> Option<String> {
     let small = small_claims(cluster, cache);
-    let Some(claim) = small.first() else { return still_growing(cluster, cache) };
+    let Some((claim, size)) = small.first() else { return still_growing(cluster, cache) };
     Some(format!(
         "storage.size is {}, but the claim {} requests {}; hint: expansion requires \
          allowVolumeExpansion in the StorageClass",
-        cluster.spec.storage.size.0,
+        size,
         claim["metadata"]["name"].as_str().unwrap_or_default(),
         asked_for(claim).unwrap_or_default(),
     ))

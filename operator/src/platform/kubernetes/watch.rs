@@ -174,13 +174,18 @@ pub(super) async fn follow(
             }
             Ok(None) => return,
             Err(error) => {
+                // Most clusters have no Gateway API. A listener that needs it reports the error.
+                let is_optional = watched == Watched::TlsRoute && is_lasting(&error);
+                if is_optional && std::mem::take(&mut is_first) {
+                    *woken.complete.borrow_mut().entry(namespace.clone()).or_default() += 1;
+                }
                 // The others are not held up by what will not come.
                 if is_lasting(&error) && !std::mem::replace(&mut is_heard, true) {
                     woken.hear();
                 }
                 // The stream waits before it tries again; what it says each time is worth one line.
                 let error = error.to_string();
-                if error != told {
+                if error != told && !is_optional {
                     tracing::warn!(
                         kind = watched.names().2,
                         namespace,

@@ -103,7 +103,7 @@ impl Writer {
     }
 
     /// Changes some fields of an object of ours.
-    async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
+    pub(super) async fn merge(&self, object: &Value, patch: Value) -> Result<(), PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
         let _turn = self.turn_to_write().await?;
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
@@ -312,8 +312,12 @@ pub(super) fn told(kind: &str, name: &str, error: &kube::Error) -> PlatformError
              resource quotas",
             status.message
         )),
+        kube::Error::Api(status) if status.code == 404 && kind == "TLSRoute" => {
+            let hint = "install the Gateway API CRDs, version 1.5 or later";
+            PlatformError::Invalid(format!("{kind} {name}: the kind is not served; hint: {hint}"))
+        }
         kube::Error::Api(status) if is_malformed(status) => PlatformError::Invalid(format!(
-            "{kind} {name}: {}; hint: check the Cluster's template",
+            "{kind} {name}: {}; hint: check the Cluster's template and listeners",
             status.message
         )),
         kube::Error::Api(status) => {

@@ -68,6 +68,12 @@ fn of_resource(facts: &Facts, resource: &ResourceFacts) -> Vec<Finding> {
     if let Some(upgrade) = holds(FINALIZE_PENDING).filter(|it| it.message.contains(HINT)) {
         findings.push(told(resource, upgrade, Urgency::Sometime, "not-finalized"));
     }
+    for (type_, name) in [
+        (crds::cluster::RACK_UNKNOWN, "rack-unknown"),
+        (crds::topic::CONFIG_LEFTOVER, "config-leftover"),
+    ] {
+        findings.extend(holds(type_).map(|it| told(resource, it, Urgency::Soon, name)));
+    }
     if let Some(stalled) = holds(STALLED) {
         findings.push(told(resource, stalled, Urgency::Now, "stalled"));
     }

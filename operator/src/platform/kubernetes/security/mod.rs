@@ -71,23 +71,21 @@ impl Kubernetes {
         let address =
             pod.filter(|it| pods::is_running(it)).and_then(|it| it["status"]["podIP"].as_str());
         let address = address.ok_or(ReportError::NotRunning)?;
-        let url = format!("http://{}:{HTTP_PORT}/security", pods::bracketed(address));
         let fetch = async {
-            auth::Endpoint::parse("pod address", &url, None)?.fetch(&self.world, None).await
+            let stream = self.world.net.connect(address, HTTP_PORT).await?;
+            client::http::get(stream, &pods::bracketed(address), "/security").await
         };
         let response = tokio::select! {
             biased;
             response = fetch => response.map_err(|error| error.to_string()),
             () = self.world.clock.sleep(REPORT_TIMEOUT) => Err("the request timed out".to_owned()),
         };
-        match response {
-            Ok(body) => {
-                serde_json::from_str(&body).map_err(|error| ReportError::Failed(error.to_string()))
-            }
-            Err(error) if error.contains("status 404") && pod.is_some_and(is_ready) => {
-                Err(ReportError::Unsupported)
-            }
-            Err(error) => Err(ReportError::Failed(error)),
+        let response = response.map_err(ReportError::Failed)?;
+        match response.status().as_u16() {
+            200 => serde_json::from_str(response.body())
+                .map_err(|error| ReportError::Failed(error.to_string())),
+            404 if pod.is_some_and(is_ready) => Err(ReportError::Unsupported),
+            status => Err(ReportError::Failed(format!("status {status}"))),
         }
     }
 }
@@ -240,6 +238,7 @@ fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<Strin
         cluster.spec.listeners.iter().filter(|it| it.tls && it.certificate_secret_name.is_none())
     {
         let nodes = render::nodes(&cluster.spec);
+        names.extend(listener.bootstrap_host.clone());
         names.extend(nodes.iter().filter_map(|node| listener.host_of(node.id)));
         let services = cache.of_cluster(Watched::Service, key);
         for service in services.iter().filter(|it| it["spec"]["ports"][0]["name"] == *listener.name)
@@ -247,6 +246,11 @@ fn listener_names(cluster: &Cluster, key: &Key, cache: &Cache) -> BTreeSet<Strin
             let ingress =
                 service["status"]["loadBalancer"]["ingress"].as_array().into_iter().flatten();
             names.extend(ingress.flat_map(|it| [&it["hostname"], &it["ip"]]).filter_map(text));
+            if listener.type_ == crds::cluster::ListenerType::ClusterIp {
+                names.extend(
+                    text(&service["metadata"]["name"]).map(|it| format!("{it}.{namespace}.svc")),
+                );
+            }
             if service["spec"]["type"] == "NodePort" {
                 let pods = cache.of_cluster(Watched::Pod, key);
                 names.extend(pods.iter().filter_map(|pod| text(&pod["status"]["hostIP"])));

@@ -306,3 +306,40 @@ fn each_out_of_memory_kill_is_one_warning() {
         }
     });
 }
+
+#[test]
+fn only_new_clusters_inherit_the_operators_pull_secrets() {
+    run(async |mut bench| {
+        let with_secret = |server: ApiServer| {
+            Bench::with_pull_secrets("klamm:1", server, vec!["registry".to_owned()])
+        };
+        let inherited = |bench: &Bench| {
+            bench.server.object(Watched::StatefulSet, "demo").expect("the set")["spec"]
+                .to_string()
+                .contains("registry")
+        };
+        bench.declare(&three());
+        bench.settle().await;
+        for (mut bench, expected) in
+            [(with_secret(bench.server.clone()), false), (with_secret(ApiServer::default()), true)]
+        {
+            bench.declare(&three());
+            bench.settle().await;
+            assert_eq!(inherited(&bench), expected);
+        }
+    });
+}
+
+#[test]
+fn a_missing_rack_and_a_reserved_volume_name_are_reported() {
+    run(async |mut bench| {
+        bench.declare(&with(json!({ "rack": {} })));
+        bench.settle().await;
+        bench.server.put(Watched::Pod, pod("demo-0", &status(true)));
+        bench.settle().await;
+        assert!(bench.condition("RackUnknown").contains("demo-0 has no label"));
+        bench.declare(&with(json!({ "template": { "volumes": [{ "name": "data" }] } })));
+        bench.settle().await;
+        assert!(bench.condition("Stalled").ends_with("the name data is reserved"));
+    });
+}

@@ -1,0 +1,116 @@
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-clusters
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.spec != oldObject.spec
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - klamm.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - clusters
+  validations:
+  - expression: >-
+      oldObject != null || (size(object.metadata.name) <= 40 &&
+      !object.metadata.name.contains('.'))
+    message: "metadata.name: must have no dot and at most 40 characters"
+  - expression: "!has(object.spec.nodePools) || object.spec.nodePools.all(pool, size(object.metadata.name) + 1 + size(pool.name) <= 52 || (oldObject != null && has(oldObject.spec.nodePools) && oldObject.spec.nodePools.exists(old, old.name == pool.name)))"
+    message: "spec.nodePools: the name CLUSTER-POOL must have at most 52 characters"
+  - expression: "!has(object.spec.config) || object.spec.config.all(key, type(object.spec.config[key]) != list && type(object.spec.config[key]) != map)"
+    message: "spec.config: values must be strings, numbers or booleans"
+  - expression: quantity(string(object.spec.storage.size)).isGreaterThan(quantity('0'))
+    message: "spec.storage.size: must be greater than zero"
+  - expression: >-
+      oldObject == null ||
+      (quantity(string(object.spec.storage.size)).compareTo(quantity(string(oldObject.spec.storage.size))) >= 0)
+    message: "spec.storage.size: cannot shrink; hint: create a new Cluster and move the topics"
+  - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
+    message: "spec.config: contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
+  - expression: "!has(object.spec.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.endpoint', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.takeover'] .all(key, !(key in object.spec.config))"
+    message: "spec.config: contains a tiered storage setting; hint: use tieredStorage instead"
+  - expression: "!has(object.spec.config) || ['authorizer.class.name', 'klamm.super.listeners', 'super.users'].all(key, !has(object.spec.authorization) || !(key in object.spec.config))"
+    message: "spec.authorization: replaces authorizer.class.name, klamm.super.listeners and super.users; hint: remove them from config"
+  - expression: "!has(object.spec.nodePools) || object.spec.nodePools.all(it, !has(it.storage) || !has(it.storage.size) || quantity(string(it.storage.size)).isGreaterThan(quantity('0')))"
+    message: "spec.nodePools: storage.size must be greater than zero"
+  - expression: "oldObject == null || (!has(object.spec.nodePools) || !has(oldObject.spec.nodePools) || oldObject.spec.nodePools.all(old, object.spec.nodePools.all(new, new.name != old.name || (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : object.spec.storage.size)).compareTo(quantity(string(has(old.storage) && has(old.storage.size) ? old.storage.size : oldObject.spec.storage.size))) >= 0 && (has(new.storage) && has(new.storage.storageClassName) ? new.storage.storageClassName : '') == (has(old.storage) && has(old.storage.storageClassName) ? old.storage.storageClassName : '')))))"
+    message: "spec.nodePools: storage cannot shrink or change its class; hint: create a new pool"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-clusters
+spec:
+  policyName: klamm-clusters
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-topics
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.spec != oldObject.spec
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - klamm.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - topics
+  validations:
+  - expression: "!has(object.spec.config) || object.spec.config.all(key, type(object.spec.config[key]) != list && type(object.spec.config[key]) != map)"
+    message: "spec.config: values must be strings, numbers or booleans"
+  - expression: "!has(object.spec.retention) || !has(object.spec.retention.time) || !has(object.spec.config) || !('retention.ms' in object.spec.config)"
+    message: "spec.retention.time: is set twice: also as config[\"retention.ms\"]"
+  - expression: "!has(object.spec.retention) || !has(object.spec.retention.bytes) || !has(object.spec.config) || !('retention.bytes' in object.spec.config)"
+    message: "spec.retention.bytes: is set twice: also as config[\"retention.bytes\"]"
+  - expression: "!has(object.spec.tiering) || !has(object.spec.config) || !('remote.storage.enable' in object.spec.config)"
+    message: "spec.tiering.enabled: is set twice: also as config[\"remote.storage.enable\"]"
+  - expression: "!has(object.spec.tiering) || !has(object.spec.tiering.localTime) || !has(object.spec.config) || !('local.retention.ms' in object.spec.config)"
+    message: "spec.tiering.localTime: is set twice: also as config[\"local.retention.ms\"]"
+  - expression: "!has(object.spec.tiering) || !has(object.spec.tiering.localBytes) || !has(object.spec.config) || !('local.retention.bytes' in object.spec.config)"
+    message: "spec.tiering.localBytes: is set twice: also as config[\"local.retention.bytes\"]"
+  - expression: "!has(object.spec.minInSyncReplicas) || !has(object.spec.config) || !('min.insync.replicas' in object.spec.config)"
+    message: "spec.minInSyncReplicas: is set twice: also as config[\"min.insync.replicas\"]"
+  - expression: "!has(object.spec.maxMessageBytes) || !has(object.spec.config) || !('max.message.bytes' in object.spec.config)"
+    message: "spec.maxMessageBytes: is set twice: also as config[\"max.message.bytes\"]"
+  - expression: "!has(object.spec.compression) || !has(object.spec.config) || !('compression.type' in object.spec.config)"
+    message: "spec.compression: is set twice: also as config[\"compression.type\"]"
+  - expression: "!has(object.spec.durability) || !has(object.spec.config) || !('klamm.durability' in object.spec.config)"
+    message: "spec.durability: is set twice: also as config[\"klamm.durability\"]"
+  - expression: "!has(object.spec.unmanagedConfig) || !has(object.spec.config) || object.spec.unmanagedConfig.all(key, !(key in object.spec.config))"
+    message: "spec.unmanagedConfig: lists a setting that is also in config; hint: remove it from one of them"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-topics
+spec:
+  policyName: klamm-topics
+  validationActions:
+  - Deny

@@ -1,0 +1,3008 @@
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-clusters
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.spec != oldObject.spec
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - klamm.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - clusters
+  validations:
+  - expression: >-
+      oldObject != null || (size(object.metadata.name) <= 40 &&
+      !object.metadata.name.contains('.'))
+    message: "metadata.name: must have no dot and at most 40 characters"
+  - expression: "!has(object.spec.nodePools) || object.spec.nodePools.all(pool, size(object.metadata.name) + 1 + size(pool.name) <= 52 || (oldObject != null && has(oldObject.spec.nodePools) && oldObject.spec.nodePools.exists(old, old.name == pool.name)))"
+    message: "spec.nodePools: the name CLUSTER-POOL must have at most 52 characters"
+  - expression: "!has(object.spec.config) || object.spec.config.all(key, type(object.spec.config[key]) != list && type(object.spec.config[key]) != map)"
+    message: "spec.config: values must be strings, numbers or booleans"
+  - expression: quantity(string(object.spec.storage.size)).isGreaterThan(quantity('0'))
+    message: "spec.storage.size: must be greater than zero"
+  - expression: >-
+      oldObject == null ||
+      (quantity(string(object.spec.storage.size)).compareTo(quantity(string(oldObject.spec.storage.size))) >= 0)
+    message: "spec.storage.size: cannot shrink; hint: create a new Cluster and move the topics"
+  - expression: "!has(object.spec.config) || ['advertised.listeners', 'broker.id', 'broker.rack', 'controller.listener.names', 'controller.quorum.voters', 'klamm.cluster.id', 'klamm.formation', 'listeners', 'log.dir', 'log.dirs', 'node.id', 'process.roles'].all(key, !(key in object.spec.config))"
+    message: "spec.config: contains a setting that the operator manages (ids, roles, listeners, log directories); hint: remove it"
+  - expression: "!has(object.spec.config) || ['klamm.remote.storage.enable', 'klamm.tier.bucket', 'klamm.tier.ca.file', 'klamm.tier.credentials.dir', 'klamm.tier.endpoint', 'klamm.tier.path.style', 'klamm.tier.region', 'klamm.tier.restore', 'klamm.tier.takeover'] .all(key, !(key in object.spec.config))"
+    message: "spec.config: contains a tiered storage setting; hint: use tieredStorage instead"
+  - expression: "!has(object.spec.config) || ['authorizer.class.name', 'klamm.super.listeners', 'super.users'].all(key, !has(object.spec.authorization) || !(key in object.spec.config))"
+    message: "spec.authorization: replaces authorizer.class.name, klamm.super.listeners and super.users; hint: remove them from config"
+  - expression: "!has(object.spec.nodePools) || object.spec.nodePools.all(it, !has(it.storage) || !has(it.storage.size) || quantity(string(it.storage.size)).isGreaterThan(quantity('0')))"
+    message: "spec.nodePools: storage.size must be greater than zero"
+  - expression: "oldObject == null || (!has(object.spec.nodePools) || !has(oldObject.spec.nodePools) || oldObject.spec.nodePools.all(old, object.spec.nodePools.all(new, new.name != old.name || (quantity(string(has(new.storage) && has(new.storage.size) ? new.storage.size : object.spec.storage.size)).compareTo(quantity(string(has(old.storage) && has(old.storage.size) ? old.storage.size : oldObject.spec.storage.size))) >= 0 && (has(new.storage) && has(new.storage.storageClassName) ? new.storage.storageClassName : '') == (has(old.storage) && has(old.storage.storageClassName) ? old.storage.storageClassName : '')))))"
+    message: "spec.nodePools: storage cannot shrink or change its class; hint: create a new pool"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-clusters
+spec:
+  policyName: klamm-clusters
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-topics
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.spec != oldObject.spec
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - klamm.io
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - topics
+  validations:
+  - expression: "!has(object.spec.config) || object.spec.config.all(key, type(object.spec.config[key]) != list && type(object.spec.config[key]) != map)"
+    message: "spec.config: values must be strings, numbers or booleans"
+  - expression: "!has(object.spec.retention) || !has(object.spec.retention.time) || !has(object.spec.config) || !('retention.ms' in object.spec.config)"
+    message: "spec.retention.time: is set twice: also as config[\"retention.ms\"]"
+  - expression: "!has(object.spec.retention) || !has(object.spec.retention.bytes) || !has(object.spec.config) || !('retention.bytes' in object.spec.config)"
+    message: "spec.retention.bytes: is set twice: also as config[\"retention.bytes\"]"
+  - expression: "!has(object.spec.tiering) || !has(object.spec.config) || !('remote.storage.enable' in object.spec.config)"
+    message: "spec.tiering.enabled: is set twice: also as config[\"remote.storage.enable\"]"
+  - expression: "!has(object.spec.tiering) || !has(object.spec.tiering.localTime) || !has(object.spec.config) || !('local.retention.ms' in object.spec.config)"
+    message: "spec.tiering.localTime: is set twice: also as config[\"local.retention.ms\"]"
+  - expression: "!has(object.spec.tiering) || !has(object.spec.tiering.localBytes) || !has(object.spec.config) || !('local.retention.bytes' in object.spec.config)"
+    message: "spec.tiering.localBytes: is set twice: also as config[\"local.retention.bytes\"]"
+  - expression: "!has(object.spec.minInSyncReplicas) || !has(object.spec.config) || !('min.insync.replicas' in object.spec.config)"
+    message: "spec.minInSyncReplicas: is set twice: also as config[\"min.insync.replicas\"]"
+  - expression: "!has(object.spec.maxMessageBytes) || !has(object.spec.config) || !('max.message.bytes' in object.spec.config)"
+    message: "spec.maxMessageBytes: is set twice: also as config[\"max.message.bytes\"]"
+  - expression: "!has(object.spec.compression) || !has(object.spec.config) || !('compression.type' in object.spec.config)"
+    message: "spec.compression: is set twice: also as config[\"compression.type\"]"
+  - expression: "!has(object.spec.durability) || !has(object.spec.config) || !('klamm.durability' in object.spec.config)"
+    message: "spec.durability: is set twice: also as config[\"klamm.durability\"]"
+  - expression: "!has(object.spec.unmanagedConfig) || !has(object.spec.config) || object.spec.unmanagedConfig.all(key, !(key in object.spec.config))"
+    message: "spec.unmanagedConfig: lists a setting that is also in config; hint: remove it from one of them"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: klamm-topics
+spec:
+  policyName: klamm-topics
+  validationActions:
+  - Deny
+---
+# Denies deleting a Cluster that has deletionProtection, and deleting the Klamm CRDs. Deleting a CRD deletes all its
+# resources and, depending on their deletion policies, their data. Namespace deletion is not blocked.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: klamm-deletion-protection
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [klamm.io], apiVersions: ["*"], resources: [clusters], operations: [DELETE]}
+  variables:
+    - name: isProtected
+      expression: has(oldObject.spec.deletionProtection) && oldObject.spec.deletionProtection
+    - name: isNamespaceGoing
+      expression: namespaceObject != null && has(namespaceObject.metadata.deletionTimestamp)
+  validations:
+    - expression: "!variables.isProtected || variables.isNamespaceGoing"
+      messageExpression: >-
+        'Cluster ' + oldObject.metadata.name + ' is protected from deletion; hint: set spec.deletionProtection to false first'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: klamm-deletion-protection
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  policyName: klamm-deletion-protection
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: klamm-kinds
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [apiextensions.k8s.io]
+        apiVersions: ["*"]
+        resources: [customresourcedefinitions]
+        operations: [DELETE]
+  matchConditions:
+    - name: is-klamms
+      expression: oldObject.spec.group == 'klamm.io'
+  validations:
+    - expression: >-
+        has(oldObject.metadata.annotations) && 'klamm.io/deletion' in oldObject.metadata.annotations
+        && oldObject.metadata.annotations['klamm.io/deletion'] == 'allowed'
+      messageExpression: >-
+        'deleting ' + oldObject.metadata.name + ' would delete all its resources and, depending on their deletion policies, their data; hint: kubectl annotate crd ' + oldObject.metadata.name + ' klamm.io/deletion=allowed'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: klamm-kinds
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  policyName: klamm-kinds
+  validationActions: [Deny]
+---
+# Adds Klamm's kinds to the built-in roles view, edit and admin. Only the operator writes a status.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: klamm-view
+  labels:
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [klamm.io]
+    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: klamm-edit
+  labels:
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [klamm.io]
+    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    verbs: [create, update, patch, delete, deletecollection]
+---
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: clusters.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: Cluster
+    plural: clusters
+    shortNames:
+    - klc
+    singular: cluster
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.readyReplicas
+      name: Brokers
+      type: integer
+    - jsonPath: .status.replicas
+      name: Desired
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .status.listeners[0].bootstrap
+      name: Bootstrap
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .spec.paused
+      name: Paused
+      priority: 1
+      type: boolean
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A cluster of Kafka-compatible brokers, with their storage and configuration.
+        properties:
+          spec:
+            description: Desired state of a Cluster.
+            properties:
+              allowedNamespaces:
+                default:
+                  from: Same
+                description: Namespaces whose Topics, ConsumerGroups and Users may reference this Cluster.
+                properties:
+                  from:
+                    default: Same
+                    description: |-
+                      `Same`: only the Cluster's namespace. `All`: every namespace. `Names`: the Cluster's
+                      namespace and those in `names`.
+                    enum:
+                    - Same
+                    - All
+                    - Names
+                    type: string
+                  names:
+                    description: "Namespaces allowed with `from: Names`. The Cluster's own is always allowed."
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
+              authorization:
+                description: "Enables ACLs: a request is denied unless an ACL allows it. Set it to `{}` for the defaults."
+                properties:
+                  namespaces:
+                    description: |-
+                      Limits for Users in other namespaces. A namespace needs an entry here and must be in
+                      `allowedNamespaces`.
+                    items:
+                      description: What the Users of one namespace may grant themselves.
+                      properties:
+                        name:
+                          description: Name of the namespace.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        quotas:
+                          description: Default and maximum quotas of each User.
+                          properties:
+                            consumerByteRate:
+                              description: Bytes fetched per second, for example `10Mi`.
+                              maxLength: 24
+                              maximum: 999999999999999
+                              minimum: 0
+                              nullable: true
+                              pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                              x-kubernetes-int-or-string: true
+                            producerByteRate:
+                              description: Bytes produced per second, for example `10Mi`.
+                              maxLength: 24
+                              maximum: 999999999999999
+                              minimum: 0
+                              nullable: true
+                              pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                              x-kubernetes-int-or-string: true
+                            requestPercentage:
+                              description: Request handling time, as a percentage of one thread.
+                              format: int32
+                              maximum: 100000
+                              minimum: 1
+                              type: integer
+                          type: object
+                        readTopics:
+                          description: |-
+                            Topics on which only `Read`, `Describe` and `DescribeConfigs` may be granted. A trailing
+                            `*` makes a name a prefix.
+                          items:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                        resources:
+                          description: |-
+                            Topics, groups and transactional ids on which any operation may be granted. A trailing `*`
+                            makes a name a prefix.
+                          items:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                      required:
+                      - name
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  superUsers:
+                    description: Principals that bypass ACLs, such as `User:admin` or `User:CN=admin`.
+                    items:
+                      maxLength: 260
+                      pattern: ^User:[^;\r\n]+$
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
+              bootstrap:
+                description: |-
+                  Initial data of a new Cluster. Immutable, except for `takeover`. By default the Cluster
+                  starts empty.
+                properties:
+                  fromBucket:
+                    description: |-
+                      Restores another Cluster's topics, settings and uploaded records from the bucket in
+                      `tieredStorage`.
+                    properties:
+                      clusterId:
+                        description: "Id of the source Cluster: its `status.clusterId`, also found in the bucket's `owner` object."
+                        maxLength: 22
+                        minLength: 22
+                        pattern: ^[A-Za-z0-9_-]+$
+                        type: string
+                      mode:
+                        default: TakeOver
+                        description: |-
+                          `TakeOver`: this Cluster becomes the bucket's owner and restores committed offsets; the
+                          source can no longer write to the bucket. `ReadOnly`: the source keeps the bucket and may
+                          keep running; this Cluster follows it, rejects writes and never modifies the bucket.
+                        enum:
+                        - TakeOver
+                        - ReadOnly
+                        type: string
+                      takeover:
+                        description: |-
+                          The `lifeId` of the source Cluster. Setting it confirms that none of its brokers will run
+                          again. Required only if the object store ignores conditional writes, in which case the
+                          status gives the value.
+                        maxLength: 22
+                        minLength: 22
+                        pattern: ^[A-Za-z0-9_-]+$
+                        type: string
+                    required:
+                    - clusterId
+                    type: object
+                required:
+                - fromBucket
+                type: object
+              config:
+                additionalProperties:
+                  maxLength: 4096
+                  x-kubernetes-preserve-unknown-fields: true
+                description: |-
+                  Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
+                  numbers or booleans.
+                maxProperties: 256
+                type: object
+              deletionProtection:
+                default: false
+                description: |-
+                  If true, the API server rejects deletion of the Cluster. Enforced by an admission policy in
+                  the `klamm-crds` chart.
+                type: boolean
+              disruption:
+                default:
+                  nodeLossTimeout: 10m
+                  pdb: true
+                description: Handling of pod evictions and lost nodes.
+                properties:
+                  nodeLossTimeout:
+                    default: 10m
+                    description: |-
+                      How long to wait for an unreachable node before its broker gets a new volume on another
+                      node. Applies only to node-local volumes whose data is fully replicated on other brokers.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  pdb:
+                    default: true
+                    description: >-
+                      Whether to create a PodDisruptionBudget that limits evictions to one broker at
+                      a time.
+                    type: boolean
+                type: object
+              hibernated:
+                default: false
+                description: If true, all brokers are stopped. Their volumes and data are kept.
+                type: boolean
+              image:
+                description: |-
+                  Container image of the brokers. Defaults to the operator's image at the time the Cluster was
+                  created. Upgrading the operator does not change it, but sets the `UpgradeAvailable`
+                  condition.
+                maxLength: 512
+                minLength: 1
+                type: string
+              listeners:
+                description: >-
+                  Client listeners. Defaults to one `Internal` listener named `client` on port
+                  9092.
+                items:
+                  description: A client listener.
+                  properties:
+                    advertisedHost:
+                      description: |-
+                        Host advertised to external clients; `{id}` is replaced by the broker id. Defaults to the
+                        address of the node or load balancer.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    advertisedPort:
+                      description: |-
+                        Port advertised for all brokers. Defaults to the node port, to 443 for `Ingress` and
+                        `TLSRoute`, and otherwise to `port`.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    alternativeNames:
+                      description: >-
+                        Additional DNS names and IP addresses for the certificate that the cluster CA
+                        issues.
+                      items:
+                        maxLength: 253
+                        pattern: ^(\*\.)?[a-zA-Z0-9.:-]+$
+                        type: string
+                      maxItems: 32
+                      type: array
+                    annotations:
+                      additionalProperties:
+                        maxLength: 4096
+                        type: string
+                      description: |-
+                        Annotations for the listener's Services, Ingresses or TLSRoutes. One whose value contains
+                        `{id}` goes only on those of the brokers, with the broker id in its place.
+                      maxProperties: 32
+                      type: object
+                    authentication:
+                      description: How clients authenticate. If omitted, every client is `User:ANONYMOUS`.
+                      properties:
+                        oauth:
+                          description: Token validation. Required for `OAuth`.
+                          properties:
+                            audience:
+                              description: Required value of the `aud` claim.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                            caSecretName:
+                              description: A Secret whose `ca.crt` verifies `jwksUrl`. Defaults to the image's trust store.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9][a-z0-9.-]*$
+                              type: string
+                            issuer:
+                              description: Required value of the `iss` claim.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                            jwksUrl:
+                              description: URL of the issuer's signing keys.
+                              maxLength: 1024
+                              pattern: ^https?://\S+$
+                              type: string
+                            usernameClaim:
+                              description: The claim that holds the user name. Defaults to `sub`.
+                              maxLength: 128
+                              minLength: 1
+                              type: string
+                          required:
+                          - audience
+                          - issuer
+                          - jwksUrl
+                          type: object
+                        type:
+                          description: |-
+                            `SCRAM`: passwords, with SCRAM-SHA-512, SCRAM-SHA-256 and, over TLS, PLAIN. `TLS`:
+                            certificates signed by the client CA. `OAuth`: JSON Web Tokens, with OAUTHBEARER.
+                          enum:
+                          - SCRAM
+                          - TLS
+                          - OAuth
+                          type: string
+                      required:
+                      - type
+                      type: object
+                    bootstrapAnnotations:
+                      additionalProperties:
+                        maxLength: 4096
+                        type: string
+                      description: Annotations only for the bootstrap Service or route.
+                      maxProperties: 32
+                      type: object
+                    bootstrapHost:
+                      description: >-
+                        External host that leads to any broker. It gets a route, and is in the
+                        certificate.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    brokerAnnotations:
+                      additionalProperties:
+                        maxLength: 4096
+                        type: string
+                      description: >-
+                        Annotations only for the brokers' Services or routes; `{id}` is replaced by the
+                        broker id.
+                      maxProperties: 32
+                      type: object
+                    brokers:
+                      description: Overrides for single brokers.
+                      items:
+                        description: How one broker is exposed.
+                        properties:
+                          advertisedHost:
+                            description: Its advertised host.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          advertisedPort:
+                            description: Its advertised port.
+                            format: int32
+                            maximum: 65535
+                            minimum: 1
+                            type: integer
+                          annotations:
+                            additionalProperties:
+                              maxLength: 4096
+                              type: string
+                            description: Annotations for its Service or route.
+                            maxProperties: 32
+                            type: object
+                          id:
+                            description: The broker id.
+                            format: int32
+                            minimum: 0
+                            type: integer
+                          nodePort:
+                            description: Its node port.
+                            format: int32
+                            maximum: 65535
+                            minimum: 1
+                            type: integer
+                        required:
+                        - id
+                        type: object
+                      maxItems: 256
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - id
+                      x-kubernetes-list-type: map
+                    certificateSecretName:
+                      description: |-
+                        A Secret with the listener's certificate in `tls.crt` and `tls.key`, and optionally its CA
+                        in `ca.crt`. It is reloaded without a restart. By default the cluster CA issues one.
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[a-z0-9][a-z0-9.-]*$
+                      type: string
+                    externalTrafficPolicy:
+                      description: "`Local` preserves clients' addresses. `Cluster`, the default, accepts traffic on every node."
+                      enum:
+                      - Cluster
+                      - Local
+                      - null
+                      type: string
+                    ingressClassName:
+                      description: IngressClass of the Ingresses.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    loadBalancerClass:
+                      description: Load balancer implementation. Kubernetes does not allow changing it.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    loadBalancerSourceRanges:
+                      description: CIDR ranges that the load balancers accept.
+                      items:
+                        maxLength: 64
+                        pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    name:
+                      description: |-
+                        Name of the listener. Reserved names: bootstrap, brokers, connection, controller, forward,
+                        http and internal.
+                      maxLength: 15
+                      minLength: 1
+                      pattern: ^[a-z][a-z0-9]*$
+                      type: string
+                    networkPolicyPeers:
+                      description: >-
+                        Sources that may reach the listener, as in a NetworkPolicy's `from`. Defaults
+                        to all.
+                      items:
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      maxItems: 32
+                      minItems: 1
+                      type: array
+                    nodePort:
+                      description: |-
+                        Node port of the bootstrap Service. Broker N gets this plus 1 plus N. By default Kubernetes
+                        assigns them.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1
+                      type: integer
+                    parentRefs:
+                      description: Gateways of the TLSRoutes, as in their `parentRefs`.
+                      items:
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      maxItems: 8
+                      type: array
+                    port:
+                      description: Port of the brokers and the bootstrap Service. 9090, 9091 and 9644 are reserved.
+                      format: int32
+                      maximum: 65535
+                      minimum: 1024
+                      type: integer
+                    tls:
+                      description: Whether connections are encrypted with TLS. Defaults to false.
+                      type: boolean
+                    type:
+                      default: Internal
+                      description: |-
+                        How the listener is exposed. `Internal`: inside Kubernetes only. `NodePort`: on node ports.
+                        `LoadBalancer`: through one load balancer per broker. `Ingress` and `TLSRoute`: through
+                        one port of an ingress controller or Gateway, by TLS passthrough. `ClusterIP`: one Service
+                        per broker, for your own proxy.
+                      enum:
+                      - Internal
+                      - NodePort
+                      - LoadBalancer
+                      - ClusterIP
+                      - Ingress
+                      - TLSRoute
+                      type: string
+                  required:
+                  - name
+                  - port
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              networkPolicy:
+                description: The generated NetworkPolicy. See also each listener's `networkPolicyPeers`.
+                properties:
+                  enabled:
+                    description: Whether the operator creates a NetworkPolicy. Defaults to true.
+                    type: boolean
+                  metricsPeers:
+                    description: |-
+                      Sources besides the operator that may reach port 9644, as in a NetworkPolicy's `from`.
+                      Defaults to all.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    minItems: 1
+                    type: array
+                type: object
+              nodePools:
+                description: >-
+                  Groups of nodes, each with its own size, roles and pod template. Replaces
+                  `replicas`.
+                items:
+                  description: A group of identically configured nodes.
+                  properties:
+                    firstId:
+                      description: |-
+                        Base node id: each node's id is this plus its pod ordinal. Must differ by at least 100
+                        between pools. Immutable.
+                      format: int32
+                      maximum: 10000
+                      minimum: 0
+                      type: integer
+                    name:
+                      description: Name of the pool. Its pods are named CLUSTER-POOL-N. Immutable.
+                      maxLength: 15
+                      minLength: 1
+                      pattern: ^[a-z]([a-z0-9-]*[a-z0-9])?$
+                      type: string
+                    ordinals:
+                      description: Numbering of the pool's pods. Starts at 0 by default.
+                      properties:
+                        start:
+                          description: |-
+                            First pod ordinal, as in a StatefulSet. To remove the first broker, increase it by one and
+                            decrease `replicas` by one. If `replicas` is unchanged, a new broker is added at the end to
+                            replace it.
+                          format: int32
+                          maximum: 10000
+                          minimum: 0
+                          type: integer
+                      required:
+                      - start
+                      type: object
+                    replicas:
+                      description: Number of nodes in the pool.
+                      format: int32
+                      maximum: 100
+                      minimum: 1
+                      type: integer
+                    roles:
+                      default: Combined
+                      description: |-
+                        Roles of the nodes. `Combined`: brokers, the first of which may also vote in the metadata
+                        quorum. `Broker`: brokers that never vote. `Controller`: voters that hold no partitions.
+                        Immutable.
+                      enum:
+                      - Combined
+                      - Broker
+                      - Controller
+                      type: string
+                    storage:
+                      description: Overrides the Cluster's `storage` for this pool.
+                      properties:
+                        size:
+                          description: Storage size per node. Can be increased but not decreased.
+                          maxLength: 24
+                          maximum: 999999999999999
+                          minimum: 0
+                          nullable: true
+                          pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                          x-kubernetes-int-or-string: true
+                        storageClassName:
+                          description: StorageClass of the volumes. Immutable.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      type: object
+                    template:
+                      description: Pod template overrides for the pool. Defaults to the Cluster's `template`.
+                      properties:
+                        affinity:
+                          description: |-
+                            Affinity rules, as in a Pod spec. By default, brokers prefer nodes without another broker of
+                            this Cluster.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        annotations:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: string
+                          description: Additional pod annotations. Klamm's own annotations take precedence.
+                          maxProperties: 64
+                          type: object
+                        containerSecurityContext:
+                          description: Merged into the broker container's default security context.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        env:
+                          description: Additional environment variables of the broker, as in a container.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 128
+                          type: array
+                        envFrom:
+                          description: Sources of environment variables of the broker, as in a container.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 16
+                          type: array
+                        imagePullPolicy:
+                          description: Pull policy of the broker image.
+                          enum:
+                          - Always
+                          - IfNotPresent
+                          - Never
+                          - null
+                          type: string
+                        imagePullSecrets:
+                          description: |-
+                            Image pull Secrets, each as `NAME` or `{name: NAME}`. Defaults to the operator's at the time
+                            the Cluster was created.
+                          items:
+                            maxLength: 253
+                            minLength: 1
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 8
+                          type: array
+                        initContainers:
+                          description: Init containers, as in a Pod spec.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 8
+                          type: array
+                        labels:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: string
+                          description: Additional pod labels. Klamm's own labels take precedence.
+                          maxProperties: 64
+                          type: object
+                        logLevel:
+                          description: >-
+                            Log filter of the brokers, for example `debug` or `broker=debug,info`. Defaults
+                            to `info`.
+                          maxLength: 512
+                          pattern: >-
+                            ^([a-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([a-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$
+                          type: string
+                        nodeSelector:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: string
+                          description: Labels of the nodes on which brokers may run.
+                          maxProperties: 32
+                          type: object
+                        priorityClassName:
+                          description: Name of the PriorityClass of the pods.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        resources:
+                          description: |-
+                            Compute resources. Defaults to requests of 250m CPU and 512Mi memory, and a memory limit of
+                            2Gi.
+                          properties:
+                            limits:
+                              additionalProperties:
+                                maxLength: 64
+                                minimum: 0
+                                pattern: >-
+                                  ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                                x-kubernetes-preserve-unknown-fields: true
+                              description: Resource limits. Brokers size their buffers and caches from the memory limit.
+                              maxProperties: 16
+                              type: object
+                            requests:
+                              additionalProperties:
+                                maxLength: 64
+                                minimum: 0
+                                pattern: >-
+                                  ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                                x-kubernetes-preserve-unknown-fields: true
+                              description: Resource requests.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                        securityContext:
+                          description: Merged into the pod's default security context.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        serviceAccountName:
+                          description: ServiceAccount of the pods. Its API token is not mounted.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        sidecars:
+                          description: Additional containers. They can reach the broker's administrative loopback port.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 8
+                          type: array
+                        terminationGracePeriodSeconds:
+                          default: 60
+                          description: >-
+                            How long a broker may take to hand over its leadership before it is killed, in
+                            seconds.
+                          format: int64
+                          maximum: 86400
+                          minimum: 30
+                          type: integer
+                        tolerations:
+                          description: Tolerations, as in a Pod spec.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 32
+                          type: array
+                        topologySpreadConstraints:
+                          description: Topology spread constraints, as in a Pod spec.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 8
+                          type: array
+                        volumeMounts:
+                          description: Additional mounts of the broker, as in a container.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 32
+                          type: array
+                        volumes:
+                          description: Additional volumes, as in a Pod spec.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 32
+                          type: array
+                      type: object
+                  required:
+                  - firstId
+                  - name
+                  - replicas
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              ordinals:
+                description: |-
+                  Numbering of the broker pods, which determines their node ids. Starts at 0 by default. With
+                  `nodePools`, set it in each pool.
+                properties:
+                  start:
+                    description: |-
+                      First pod ordinal, as in a StatefulSet. To remove the first broker, increase it by one and
+                      decrease `replicas` by one. If `replicas` is unchanged, a new broker is added at the end to
+                      replace it.
+                    format: int32
+                    maximum: 10000
+                    minimum: 0
+                    type: integer
+                required:
+                - start
+                type: object
+              paused:
+                default: false
+                description: If true, the operator makes no changes but still updates the status.
+                type: boolean
+              rack:
+                description: |-
+                  Rack awareness, which spreads a partition's replicas across zones or regions. Disabled by
+                  default.
+                properties:
+                  topologyKey:
+                    default: topology.kubernetes.io/zone
+                    description: |-
+                      Node label used as each broker's `broker.rack`: the node's zone or its region. Requires
+                      Kubernetes 1.35 or later.
+                    enum:
+                    - topology.kubernetes.io/zone
+                    - topology.kubernetes.io/region
+                    type: string
+                type: object
+              replicas:
+                description: Number of brokers. Must be omitted if `nodePools` is set.
+                format: int32
+                maximum: 256
+                minimum: 1
+                type: integer
+              security:
+                description: Mutual TLS among the brokers and the operator, and the certificate authorities.
+                properties:
+                  clientCA:
+                    description: The CA that signs the certificates of Users.
+                    properties:
+                      certificateValidityDays:
+                        description: >-
+                          Lifetime of issued certificates, which are renewed after two thirds of it.
+                          Defaults to 365.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                      overlap:
+                        description: |-
+                          How long applications have to load their updated Secrets during a replacement. Defaults to
+                          `7d` if a listener depends on this CA, otherwise to `0s`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      rotation:
+                        description: Set this to a new value to replace a generated CA and its key.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with your own CA in `tls.crt` and `tls.key`, and optionally its root in `ca.crt`.
+                          A change of its content starts a replacement. By default the operator generates the CA.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                      validityDays:
+                        description: >-
+                          Lifetime of a generated CA, which is replaced after two thirds of it. Defaults
+                          to 3650.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                    type: object
+                  clusterCA:
+                    description: |-
+                      The CA that signs the certificates of brokers and the operator. Any certificate that it
+                      signs gives full access to the Cluster.
+                    properties:
+                      certificateValidityDays:
+                        description: >-
+                          Lifetime of issued certificates, which are renewed after two thirds of it.
+                          Defaults to 365.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                      overlap:
+                        description: |-
+                          How long applications have to load their updated Secrets during a replacement. Defaults to
+                          `7d` if a listener depends on this CA, otherwise to `0s`.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      rotation:
+                        description: Set this to a new value to replace a generated CA and its key.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: |-
+                          A Secret with your own CA in `tls.crt` and `tls.key`, and optionally its root in `ca.crt`.
+                          A change of its content starts a replacement. By default the operator generates the CA.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                      validityDays:
+                        description: >-
+                          Lifetime of a generated CA, which is replaced after two thirds of it. Defaults
+                          to 3650.
+                        format: int32
+                        maximum: 36500
+                        minimum: 1
+                        type: integer
+                    type: object
+                  internal:
+                    description: |-
+                      Protocol among the brokers and the operator. Can be changed without downtime. If omitted,
+                      it is `MutualTLS` for a new Cluster and for one with `authorization` or a secured listener;
+                      other Clusters keep their protocol.
+                    enum:
+                    - MutualTLS
+                    - Plaintext
+                    type: string
+                type: object
+              storage:
+                description: Persistent storage for each broker.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: >-
+                      Annotations added to the volume claims. Removing one here does not remove it
+                      from them.
+                    maxProperties: 32
+                    type: object
+                  ephemeral:
+                    description: |-
+                      If true, brokers store their data in an `emptyDir`, and lose it with their pod. For tests.
+                      Immutable.
+                    type: boolean
+                  labels:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: >-
+                      Labels added to the volume claims. Removing one here does not remove it from
+                      them.
+                    maxProperties: 32
+                    type: object
+                  onDelete:
+                    default: Retain
+                    description: |-
+                      What happens to the volumes when the Cluster is deleted. `Retain` keeps them for reuse by a
+                      Cluster with the same name and namespace. `Delete` deletes them and their data.
+                    enum:
+                    - Retain
+                    - Delete
+                    type: string
+                  onScaleDown:
+                    default: Delete
+                    description: |-
+                      What happens to a broker's volume after a scale-down has moved its replicas to other
+                      brokers. `Retain` keeps the volume. `Delete` deletes it.
+                    enum:
+                    - Retain
+                    - Delete
+                    type: string
+                  size:
+                    description: Storage size per broker, for example `10Gi`. Can be increased but not decreased.
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  storageClassName:
+                    description: >-
+                      StorageClass of the volumes. Immutable. If omitted, the default StorageClass is
+                      used.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - size
+                type: object
+              template:
+                description: Pod template overrides for the brokers.
+                properties:
+                  affinity:
+                    description: |-
+                      Affinity rules, as in a Pod spec. By default, brokers prefer nodes without another broker of
+                      this Cluster.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Additional pod annotations. Klamm's own annotations take precedence.
+                    maxProperties: 64
+                    type: object
+                  containerSecurityContext:
+                    description: Merged into the broker container's default security context.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    description: Additional environment variables of the broker, as in a container.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 128
+                    type: array
+                  envFrom:
+                    description: Sources of environment variables of the broker, as in a container.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                  imagePullPolicy:
+                    description: Pull policy of the broker image.
+                    enum:
+                    - Always
+                    - IfNotPresent
+                    - Never
+                    - null
+                    type: string
+                  imagePullSecrets:
+                    description: |-
+                      Image pull Secrets, each as `NAME` or `{name: NAME}`. Defaults to the operator's at the time
+                      the Cluster was created.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      properties:
+                        name:
+                          description: Name of the Secret.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                  initContainers:
+                    description: Init containers, as in a Pod spec.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                  labels:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Additional pod labels. Klamm's own labels take precedence.
+                    maxProperties: 64
+                    type: object
+                  logLevel:
+                    description: >-
+                      Log filter of the brokers, for example `debug` or `broker=debug,info`. Defaults
+                      to `info`.
+                    maxLength: 512
+                    pattern: >-
+                      ^([a-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([a-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$
+                    type: string
+                  nodeSelector:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Labels of the nodes on which brokers may run.
+                    maxProperties: 32
+                    type: object
+                  priorityClassName:
+                    description: Name of the PriorityClass of the pods.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  resources:
+                    description: |-
+                      Compute resources. Defaults to requests of 250m CPU and 512Mi memory, and a memory limit of
+                      2Gi.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          maxLength: 64
+                          minimum: 0
+                          pattern: >-
+                            ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: Resource limits. Brokers size their buffers and caches from the memory limit.
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          maxLength: 64
+                          minimum: 0
+                          pattern: >-
+                            ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)(Ki|Mi|Gi|Ti|Pi|Ei|[numkMGTPE]|[eE][+-]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
+                        description: Resource requests.
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  securityContext:
+                    description: Merged into the pod's default security context.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountName:
+                    description: ServiceAccount of the pods. Its API token is not mounted.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    description: Additional containers. They can reach the broker's administrative loopback port.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                  terminationGracePeriodSeconds:
+                    default: 60
+                    description: >-
+                      How long a broker may take to hand over its leadership before it is killed, in
+                      seconds.
+                    format: int64
+                    maximum: 86400
+                    minimum: 30
+                    type: integer
+                  tolerations:
+                    description: Tolerations, as in a Pod spec.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  topologySpreadConstraints:
+                    description: Topology spread constraints, as in a Pod spec.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                  volumeMounts:
+                    description: Additional mounts of the broker, as in a container.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                  volumes:
+                    description: Additional volumes, as in a Pod spec.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                type: object
+              tieredStorage:
+                description: >-
+                  Object storage for the closed segments of tiered topics. Cannot be removed once
+                  set.
+                properties:
+                  bucket:
+                    description: |-
+                      Remote storage location: `s3://BUCKET/PREFIX`, or a directory shared by all brokers,
+                      `file:///FOLDER`. Must be unique to this Cluster. Immutable.
+                    maxLength: 1024
+                    minLength: 1
+                    pattern: ^(s3://[^/\s@:]+(/\S*)?|file:///\S*)$
+                    type: string
+                  caConfigMap:
+                    description: |-
+                      A ConfigMap in the Cluster's namespace whose `ca.crt` holds the CA certificates to trust for
+                      the object store. Its content can change without a restart. Defaults to the image's trust
+                      store.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  credentials:
+                    description: |-
+                      Credentials for the object store. Set exactly one field. If omitted, they come from the
+                      pod's environment or the node's instance role.
+                    properties:
+                      secretName:
+                        description: |-
+                          A Secret in the Cluster's namespace with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
+                          The keys can be rotated without a restart.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      serviceAccountName:
+                        description: A ServiceAccount for the broker pods that is bound to a cloud IAM role.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
+                  enabledByDefault:
+                    default: false
+                    description: Whether tiering is enabled for topics that do not configure it.
+                    type: boolean
+                  endpoint:
+                    description: |-
+                      Endpoint of an S3-compatible object store, for example `https://minio.storage.svc:9000`.
+                      Omit for Amazon S3.
+                    maxLength: 512
+                    minLength: 1
+                    pattern: ^https?://\S+$
+                    type: string
+                  pathStyle:
+                    description: |-
+                      Whether to use path-style instead of virtual-hosted-style requests. Defaults to true if
+                      `endpoint` is set.
+                    type: boolean
+                  region:
+                    description: |-
+                      Region of the bucket. Defaults to the instance's region, or to `us-east-1` if `endpoint` is
+                      set.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                required:
+                - bucket
+                type: object
+              upgrade:
+                description: Controls when a broker upgrade is finalized.
+                properties:
+                  finalizeAfter:
+                    default: 24h
+                    description: |-
+                      How long all brokers must run a new version before it is finalized, or `Manual` to wait for
+                      `klamm cluster finalize`. Until then you can roll back to the previous image. Afterwards,
+                      brokers may write data that it cannot read.
+                    maxLength: 32
+                    pattern: ^(Manual|([0-9]{1,9}(ms|s|m|h|d|w))+)$
+                    type: string
+                type: object
+            required:
+            - storage
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .tieredStorage
+              message: "cannot be removed or change its bucket: tiered data would become unreadable; hint: disable tiering in each Topic, or create a new Cluster"
+              rule: "!has(oldSelf.tieredStorage) || (has(self.tieredStorage) && self.tieredStorage.bucket == oldSelf.tieredStorage.bucket)"
+            - fieldPath: .tieredStorage.credentials
+              message: must set exactly one of secretName and serviceAccountName
+              rule: "!has(self.tieredStorage) || !has(self.tieredStorage.credentials) || has(self.tieredStorage.credentials.secretName) != has(self.tieredStorage.credentials.serviceAccountName)"
+            - fieldPath: .bootstrap
+              message: "requires a bucket to restore from; hint: set tieredStorage"
+              rule: "!has(self.bootstrap) || has(self.tieredStorage)"
+            - fieldPath: .bootstrap
+              message: "is immutable, except for takeover; hint: create a new Cluster"
+              rule: >-
+                has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) ||
+                (self.bootstrap.fromBucket.clusterId == oldSelf.bootstrap.fromBucket.clusterId &&
+                (has(self.bootstrap.fromBucket.mode) && self.bootstrap.fromBucket.mode == 'ReadOnly')
+                == (has(oldSelf.bootstrap.fromBucket.mode) && oldSelf.bootstrap.fromBucket.mode
+                == 'ReadOnly')))
+            - fieldPath: .storage.storageClassName
+              message: "is immutable; hint: create a new Cluster"
+              rule: >-
+                has(self.storage.storageClassName) == has(oldSelf.storage.storageClassName) &&
+                (!has(self.storage.storageClassName) || self.storage.storageClassName ==
+                oldSelf.storage.storageClassName)
+            - fieldPath: .replicas
+              message: "cannot be combined with nodePools; hint: set replicas in each pool"
+              rule: "!has(self.replicas) || !has(self.nodePools) || size(self.nodePools) == 0"
+            - fieldPath: .ordinals
+              message: "cannot be combined with nodePools; hint: set ordinals in each pool"
+              rule: "!has(self.ordinals) || !has(self.nodePools) || size(self.nodePools) == 0"
+            - fieldPath: .nodePools
+              message: "ordinals.start plus replicas must not exceed 100, or node ids could overlap between pools; hint: create a new pool"
+              rule: "!has(self.nodePools) || self.nodePools.all(pool, !has(pool.ordinals) || pool.ordinals.start + pool.replicas <= 100)"
+            - fieldPath: .nodePools
+              message: "cannot be introduced or removed after creation; hint: create a new Cluster"
+              rule: >-
+                (has(self.nodePools) && size(self.nodePools) > 0) == (has(oldSelf.nodePools) &&
+                size(oldSelf.nodePools) > 0)
+            - fieldPath: .nodePools
+              message: firstId values must be at least 100 apart
+              rule: "!has(self.nodePools) || self.nodePools.all(one, self.nodePools.all(other, one.name == other.name || one.firstId + 100 <= other.firstId || other.firstId + 100 <= one.firstId))"
+            - fieldPath: .nodePools
+              message: "firstId is immutable; hint: create a new pool"
+              rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || new.firstId == old.firstId))"
+            - fieldPath: .nodePools
+              message: "roles is immutable; hint: create a new pool"
+              rule: "!has(self.nodePools) || !has(oldSelf.nodePools) || oldSelf.nodePools.all(old, self.nodePools.all(new, new.name != old.name || ((has(new.roles) && new.roles == 'Broker') == (has(old.roles) && old.roles == 'Broker') && (has(new.roles) && new.roles == 'Controller') == (has(old.roles) && old.roles == 'Controller'))))"
+            - fieldPath: .nodePools
+              message: "must include a pool of controllers; hint: roles: Combined or Controller"
+              rule: "!has(self.nodePools) || size(self.nodePools) == 0 || self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Broker')"
+            - fieldPath: .nodePools
+              message: "must include a pool of brokers; hint: roles: Combined or Broker"
+              rule: "!has(self.nodePools) || size(self.nodePools) == 0 || self.nodePools.exists(pool, !has(pool.roles) || pool.roles != 'Controller')"
+            - fieldPath: .listeners
+              message: must have unique ports; 9090, 9091 and 9644 are reserved
+              rule: "!has(self.listeners) || self.listeners.all(one, !(one.port in [9090, 9091, 9644]) && self.listeners.all(other, one.name == other.name || one.port != other.port))"
+            - fieldPath: .listeners
+              message: "must not use a reserved name: bootstrap, brokers, connection, controller, forward, http or internal"
+              rule: "!has(self.listeners) || self.listeners.all(it, !(it.name in ['bootstrap', 'brokers', 'connection', 'controller', 'forward', 'http', 'internal']))"
+            - fieldPath: .allowedNamespaces.names
+              message: "requires from: Names"
+              rule: "!has(self.allowedNamespaces) || !has(self.allowedNamespaces.names) || size(self.allowedNamespaces.names) == 0 || self.allowedNamespaces.from == 'Names'"
+            - fieldPath: .listeners
+              message: "need tls: true for certificateSecretName and for TLS or OAuth authentication"
+              rule: "!has(self.listeners) || self.listeners.all(it, (has(it.tls) && it.tls) || (!has(it.certificateSecretName) && (!has(it.authentication) || it.authentication.type == 'SCRAM')))"
+            - fieldPath: .listeners
+              message: must have authentication.oauth if, and only if, the type is OAuth
+              rule: "!has(self.listeners) || self.listeners.all(it, !has(it.authentication) || has(it.authentication.oauth) == (it.authentication.type == 'OAuth'))"
+            - fieldPath: .authorization
+              message: "requires security.internal: MutualTLS, because the internal listener bypasses ACLs"
+              rule: "!has(self.authorization) || !has(self.security) || !has(self.security.internal) || self.security.internal == 'MutualTLS'"
+            - fieldPath: .storage.ephemeral
+              message: "is immutable; hint: create a new Cluster"
+              rule: >-
+                (has(self.storage.ephemeral) && self.storage.ephemeral) ==
+                (has(oldSelf.storage.ephemeral) && oldSelf.storage.ephemeral)
+            - fieldPath: .hibernated
+              message: would lose all data with ephemeral storage
+              rule: "!(has(self.storage.ephemeral) && self.storage.ephemeral) || !has(self.hibernated) || !self.hibernated"
+            - fieldPath: .listeners
+              message: "of type Ingress or TLSRoute need tls: true and an advertisedHost that contains {id}"
+              rule: "!has(self.listeners) || self.listeners.all(it, !(has(it.type) && it.type in ['Ingress', 'TLSRoute']) || (has(it.tls) && it.tls && has(it.advertisedHost) && it.advertisedHost.contains('{id}')))"
+            - fieldPath: .listeners
+              message: >-
+                of type TLSRoute, and no others, need parentRefs; only type Ingress takes
+                ingressClassName
+              rule: "!has(self.listeners) || self.listeners.all(it, (has(it.parentRefs) && size(it.parentRefs) > 0) == (has(it.type) && it.type in ['TLSRoute']) && (!has(it.ingressClassName) || (has(it.type) && it.type in ['Ingress'])))"
+            - fieldPath: .listeners
+              message: >-
+                take load balancer fields only with type LoadBalancer, and nodePort and
+                externalTrafficPolicy also with type NodePort
+              rule: "!has(self.listeners) || self.listeners.all(it, (has(it.type) && it.type in ['LoadBalancer']) || (!has(it.loadBalancerClass) && (!has(it.loadBalancerSourceRanges) || size(it.loadBalancerSourceRanges) == 0) && ((has(it.type) && it.type in ['NodePort']) || (!has(it.nodePort) && !has(it.externalTrafficPolicy)))))"
+          status:
+            description: Observed state of a Cluster.
+            nullable: true
+            properties:
+              brokers:
+                description: Status of each broker.
+                items:
+                  description: Status of a broker.
+                  properties:
+                    id:
+                      description: The broker's node id.
+                      format: int32
+                      type: integer
+                    pod:
+                      description: Name of the broker's pod, on Kubernetes.
+                      maxLength: 253
+                      type: string
+                    state:
+                      description: |-
+                        `Ready`: serving clients. `Starting`: opening logs or registering. `Down`: not running.
+                        `Leaving`: draining before removal. `Fenced`: kept stopped on request, with its pod and
+                        volume in place.
+                      enum:
+                      - Ready
+                      - Starting
+                      - Down
+                      - Leaving
+                      - Fenced
+                      type: string
+                  required:
+                  - id
+                  - state
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - id
+                x-kubernetes-list-type: map
+              clusterId:
+                description: >-
+                  The cluster id. Once it is set, brokers with empty disks do not form a new
+                  cluster.
+                maxLength: 64
+                type: string
+              conditions:
+                description: Current conditions of the Cluster. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              listeners:
+                description: Bootstrap addresses of each listener.
+                items:
+                  description: Addresses of a listener.
+                  properties:
+                    bootstrap:
+                      description: "`host:port` pairs for `bootstrap.servers`, separated by commas."
+                      maxLength: 4096
+                      type: string
+                    name:
+                      description: The listener's name.
+                      maxLength: 15
+                      type: string
+                  required:
+                  - bootstrap
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              readyReplicas:
+                default: 0
+                description: Number of ready brokers.
+                format: int32
+                type: integer
+              replicas:
+                default: 0
+                description: Number of brokers.
+                format: int32
+                type: integer
+              security:
+                description: State of internal TLS, authorization and the certificate authorities.
+                properties:
+                  authorization:
+                    description: Whether all brokers enforce ACLs.
+                    type: boolean
+                  clientCA:
+                    description: The client CA.
+                    properties:
+                      fingerprint:
+                        description: SHA-256 fingerprint of the CA that signs certificates.
+                        maxLength: 64
+                        type: string
+                      notAfter:
+                        description: When that CA expires (RFC 3339).
+                        format: date-time
+                        maxLength: 40
+                        type: string
+                      phase:
+                        description: |-
+                          `Stable`: one CA is trusted. `Trusting`: its successor is being distributed. `Reissuing`:
+                          the successor signs, and the old CA is still trusted.
+                        enum:
+                        - Stable
+                        - Trusting
+                        - Reissuing
+                        type: string
+                    required:
+                    - fingerprint
+                    - notAfter
+                    - phase
+                    type: object
+                  clusterCA:
+                    description: The cluster CA.
+                    properties:
+                      fingerprint:
+                        description: SHA-256 fingerprint of the CA that signs certificates.
+                        maxLength: 64
+                        type: string
+                      notAfter:
+                        description: When that CA expires (RFC 3339).
+                        format: date-time
+                        maxLength: 40
+                        type: string
+                      phase:
+                        description: |-
+                          `Stable`: one CA is trusted. `Trusting`: its successor is being distributed. `Reissuing`:
+                          the successor signs, and the old CA is still trusted.
+                        enum:
+                        - Stable
+                        - Trusting
+                        - Reissuing
+                        type: string
+                    required:
+                    - fingerprint
+                    - notAfter
+                    - phase
+                    type: object
+                  internal:
+                    description: |-
+                      State of the internal listener. A migration from `Plaintext` passes through `Accepting`,
+                      `Connecting` and `Requiring` to `MutualTLS`.
+                    enum:
+                    - Plaintext
+                    - Accepting
+                    - Connecting
+                    - Requiring
+                    - MutualTLS
+                    type: string
+                required:
+                - authorization
+                - internal
+                type: object
+              selector:
+                description: Label selector of the broker pods, for the scale subresource.
+                maxLength: 512
+                type: string
+              upgrade:
+                description: An upgrade that has not been finalized.
+                properties:
+                  level:
+                    description: The feature level to be finalized.
+                    format: int32
+                    type: integer
+                  since:
+                    description: Time since which all brokers have supported this level (RFC 3339).
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                required:
+                - level
+                - since
+                type: object
+            type: object
+        required:
+        - spec
+        title: Cluster
+        type: object
+    served: true
+    storage: true
+    subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
+      status: {}
+---
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: topics.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: Topic
+    plural: topics
+    shortNames:
+    - klt
+    singular: topic
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.partitions
+      name: Partitions
+      type: integer
+    - jsonPath: .status.replicas
+      name: Replicas
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.topicId
+      name: TopicId
+      priority: 1
+      type: string
+    - jsonPath: .spec.deletionPolicy
+      name: Policy
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "One Kafka topic: partitions, replicas and settings."
+        properties:
+          spec:
+            description: Desired state of a Topic.
+            properties:
+              clusterRef:
+                description: The Cluster that the topic belongs to. Immutable.
+                properties:
+                  name:
+                    description: The Cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              compression:
+                description: |-
+                  Compression of stored batches (`compression.type`). `Producer` keeps the producer's codec.
+                  `Uncompressed` stores them without compression. `Gzip`, `Snappy`, `Lz4` and `Zstd`
+                  recompress with that codec.
+                enum:
+                - Producer
+                - Uncompressed
+                - Gzip
+                - Snappy
+                - Lz4
+                - Zstd
+                type: string
+              config:
+                additionalProperties:
+                  maxLength: 4096
+                  x-kubernetes-preserve-unknown-fields: true
+                description: |-
+                  Topic settings by their Kafka names, for example `segment.bytes`. Values are strings,
+                  numbers or booleans. A
+                  setting that has its own field must not be set in both places.
+                maxProperties: 128
+                type: object
+              configPolicy:
+                default: Merge
+                description: |-
+                  How to treat topic settings that this resource does not list. `Merge` leaves them unchanged,
+                  even those that it listed before; see `status.leftoverConfig`.
+                  `Strict` resets them to their defaults.
+                enum:
+                - Merge
+                - Strict
+                type: string
+              deletionPolicy:
+                default: Delete
+                description: |-
+                  What happens when this resource is deleted. `Delete` deletes the topic and its records,
+                  unless the Cluster no longer exists. `Retain` keeps the topic.
+                enum:
+                - Delete
+                - Retain
+                type: string
+              durability:
+                description: |-
+                  When a write is acknowledged (`klamm.durability`). `Replicated`: after the in-sync replicas
+                  have it in memory. `Fsync`: after `min.insync.replicas` replicas have also flushed it to
+                  disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
+                enum:
+                - Replicated
+                - Fsync
+                type: string
+              existing:
+                default: Adopt
+                description: |-
+                  What to do if the topic already exists. `Adopt` manages it and updates it to match the spec.
+                  `Fail` leaves it unchanged and reports `Conflict`.
+                enum:
+                - Adopt
+                - Fail
+                type: string
+              maxMessageBytes:
+                description: Maximum size of a record batch, for example `1Mi` (`max.message.bytes`).
+                maxLength: 24
+                maximum: 999999999999999
+                minimum: 0
+                nullable: true
+                pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                x-kubernetes-int-or-string: true
+              minInSyncReplicas:
+                description: How many in-sync replicas `acks=all` needs (`min.insync.replicas`).
+                format: int32
+                maximum: 15
+                minimum: 1
+                type: integer
+              partitions:
+                description: |-
+                  Number of partitions. Can be increased but not decreased. Defaults to the brokers'
+                  `num.partitions`.
+                format: int32
+                maximum: 100000
+                minimum: 1
+                type: integer
+              paused:
+                default: false
+                description: If true, the operator makes no changes but still updates the status.
+                type: boolean
+              replicas:
+                description: Replication factor. Defaults to the brokers' `default.replication.factor`.
+                format: int32
+                maximum: 15
+                minimum: 1
+                type: integer
+              retention:
+                description: Retention limits by time and size.
+                properties:
+                  bytes:
+                    description: How much of each partition is kept, for example `50Gi` (`retention.bytes`).
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  time:
+                    description: |-
+                      How long records are kept, for example `7d` (`retention.ms`). For unlimited retention, omit
+                      this and set `retention.ms` to `"-1"` in `config`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                type: object
+              tiering:
+                description: >-
+                  Tiered storage for this topic. Defaults to the Cluster's
+                  `tieredStorage.enabledByDefault`.
+                properties:
+                  enabled:
+                    default: true
+                    description: |-
+                      Whether closed segments are uploaded to the bucket (`remote.storage.enable`). They stay
+                      readable and expire according to `retention`.
+                    type: boolean
+                  localBytes:
+                    description: |-
+                      Local size per partition above which uploaded segments are deleted from disk, for example
+                      `5Gi` (`local.retention.bytes`).
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  localTime:
+                    description: |-
+                      How long uploaded records are also kept on local disk, for example `6h`
+                      (`local.retention.ms`). Defaults to the topic's retention.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                type: object
+              topicName:
+                description: The Kafka topic name. Defaults to the resource's name. Immutable.
+                maxLength: 249
+                minLength: 1
+                pattern: ^[a-zA-Z0-9._-]+$
+                type: string
+              unmanagedConfig:
+                description: Names of settings that the operator never changes.
+                items:
+                  maxLength: 128
+                  minLength: 1
+                  type: string
+                maxItems: 128
+                type: array
+                x-kubernetes-list-type: set
+            required:
+            - clusterRef
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .clusterRef
+              message: "is immutable; hint: create a new Topic in the other Cluster"
+              rule: self.clusterRef == oldSelf.clusterRef
+            - fieldPath: .topicName
+              message: "is immutable; hint: create a new Topic"
+              rule: >-
+                has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) ||
+                self.topicName == oldSelf.topicName)
+            - fieldPath: .topicName
+              message: may not be . or .. or the name of an internal topic
+              rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__share_group_state', '__transaction_state'])"
+            - fieldPath: .partitions
+              message: "cannot shrink: records would be lost; hint: create a new Topic with fewer partitions"
+              rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"
+            - fieldPath: .minInSyncReplicas
+              message: "may not exceed replicas: nothing could be produced with acks=all"
+              rule: "!has(self.minInSyncReplicas) || !has(self.replicas) || self.minInSyncReplicas <= self.replicas"
+          status:
+            description: Observed state of a Topic.
+            nullable: true
+            properties:
+              conditions:
+                description: Current conditions of the Topic. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              creating:
+                description: |-
+                  With `existing: Fail`, true while the operator creates the topic, so that it recognizes the
+                  topic as its own after a crash.
+                type: boolean
+              drift:
+                description: External changes that the operator reverted.
+                properties:
+                  count:
+                    default: 0
+                    description: Number of corrections since the resource was created.
+                    format: int64
+                    type: integer
+                  keys:
+                    default: []
+                    description: Settings reverted by the last correction; at most ten.
+                    items:
+                      maxLength: 256
+                      type: string
+                    maxItems: 10
+                    type: array
+                  lastAt:
+                    description: Time of the last correction (RFC 3339).
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                required:
+                - lastAt
+                type: object
+              leftoverConfig:
+                description: Names of the settings that were removed from the spec and are still in effect.
+                items:
+                  maxLength: 256
+                  type: string
+                maxItems: 256
+                type: array
+              managedConfig:
+                description: Names of the settings that the spec has put in effect.
+                items:
+                  maxLength: 256
+                  type: string
+                maxItems: 256
+                type: array
+              movingPartitions:
+                description: |-
+                  Number of partitions being reassigned to reach the requested replication factor. Omitted if
+                  zero.
+                format: int32
+                type: integer
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              partitions:
+                description: Current number of partitions.
+                format: int32
+                type: integer
+              replicas:
+                description: Current replication factor.
+                format: int32
+                type: integer
+              topicId:
+                description: |-
+                  Id of the topic that this resource manages. A topic with the same name but a different id is
+                  not modified.
+                maxLength: 64
+                type: string
+            type: object
+        required:
+        - spec
+        title: Topic
+        type: object
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: consumergroups.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: ConsumerGroup
+    plural: consumergroups
+    shortNames:
+    - klg
+    singular: consumergroup
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.state
+      name: State
+      type: string
+    - jsonPath: .status.members
+      name: Members
+      type: integer
+    - jsonPath: .status.lag.total
+      name: Lag
+      type: integer
+    - jsonPath: .status.lag.behindSince
+      name: Behind
+      type: date
+    - jsonPath: .status.lag.uncommitted
+      name: Uncommitted
+      type: integer
+    - jsonPath: .status.lastReset.phase
+      name: Reset
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .spec.groupId
+      name: Group
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Reports the state and lag of a consumer group, and resets its offsets.
+        properties:
+          spec:
+            description: Desired state of a ConsumerGroup.
+            properties:
+              clusterRef:
+                description: The Cluster that the group belongs to. Immutable.
+                properties:
+                  name:
+                    description: The Cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              deletionPolicy:
+                default: Retain
+                description: |-
+                  What happens when this resource is deleted. `Retain` keeps the group and its offsets.
+                  `DeleteGroup` deletes them once the group has no members.
+                enum:
+                - Retain
+                - DeleteGroup
+                type: string
+              groupId:
+                description: The Kafka group id. Defaults to the resource's name. Immutable.
+                maxLength: 255
+                minLength: 1
+                type: string
+              lag:
+                description: Thresholds for the `LagHealthy` condition.
+                properties:
+                  critical:
+                    description: Lag in records at which `LagHealthy` becomes false.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                  stallAfter:
+                    description: |-
+                      A group with lag counts as stalled if its committed offsets do not advance for this long.
+                      Defaults to `10m`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  warn:
+                    description: Lag in records at which `LagHealthy` has the reason `Warning`.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                type: object
+              paused:
+                default: false
+                description: If true, the operator makes no changes but still updates the status.
+                type: boolean
+              reset:
+                description: Resets the group's committed offsets, once per token.
+                properties:
+                  deadline:
+                    description: "How long `whenActive: Wait` waits for the members to leave. Defaults to `1h`."
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  dryRun:
+                    default: false
+                    description: If true, the plan is reported in the status and no offsets are changed.
+                    type: boolean
+                  mustExist:
+                    default: true
+                    description: |-
+                      Whether the group must already exist. If false, offsets can be set for a new group, and
+                      `topics` is required.
+                    type: boolean
+                  outOfRange:
+                    default: Clamp
+                    description: |-
+                      What to do if the target is out of range. `Clamp` uses the nearest valid offset. `Fail`
+                      rejects the reset.
+                    enum:
+                    - Clamp
+                    - Fail
+                    type: string
+                  to:
+                    description: Target of the reset. Set exactly one field.
+                    maxProperties: 1
+                    minProperties: 1
+                    properties:
+                      ago:
+                        description: |-
+                          The first record no older than this duration, for example `2h`, measured from when the
+                          operator first saw the reset.
+                        maxLength: 32
+                        pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                        type: string
+                      offset:
+                        description: This offset, in every partition.
+                        format: int64
+                        minimum: 0
+                        type: integer
+                      position:
+                        description: "`Earliest`: the oldest retained record. `Latest`: the end of the log."
+                        enum:
+                        - Earliest
+                        - Latest
+                        type: string
+                      shiftBy:
+                        description: Shifts the committed offsets by this number. Negative values rewind.
+                        format: int64
+                        type: integer
+                      snapshot:
+                        description: Token of an earlier reset to undo. Restores the offsets from before that reset.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      timestamp:
+                        description: >-
+                          The first record at or after this time, RFC 3339, for example
+                          `2026-11-21T09:00:00Z`.
+                        format: date-time
+                        maxLength: 40
+                        pattern: >-
+                          ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
+                        type: string
+                    type: object
+                  token:
+                    description: |-
+                      An arbitrary string that identifies the reset. Each token runs exactly once. Changing any
+                      other field of the reset requires a new token.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                  topics:
+                    description: >-
+                      Topics to reset. Defaults to all topics for which the group has committed
+                      offsets.
+                    items:
+                      description: A topic whose offsets are reset.
+                      properties:
+                        name:
+                          description: The topic's name in Kafka.
+                          maxLength: 249
+                          minLength: 1
+                          type: string
+                        partitions:
+                          description: Partitions to reset. Defaults to all.
+                          items:
+                            format: int32
+                            minimum: 0
+                            type: integer
+                          maxItems: 1024
+                          type: array
+                          x-kubernetes-list-type: set
+                      required:
+                      - name
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  whenActive:
+                    default: Wait
+                    description: |-
+                      What to do if the group has members. `Wait`: wait until they leave or `deadline` passes.
+                      `Fail`: reject the reset. `Fence`: reset immediately, force the members to rejoin, and
+                      reject their late commits.
+                    enum:
+                    - Wait
+                    - Fail
+                    - Fence
+                    type: string
+                required:
+                - to
+                - token
+                type: object
+            required:
+            - clusterRef
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .clusterRef
+              message: "is immutable; hint: create a new ConsumerGroup in the other Cluster"
+              rule: self.clusterRef == oldSelf.clusterRef
+            - fieldPath: .groupId
+              message: "is immutable; hint: create a new ConsumerGroup"
+              rule: >-
+                has(self.groupId) == has(oldSelf.groupId) && (!has(self.groupId) ||
+                self.groupId == oldSelf.groupId)
+            - fieldPath: .reset
+              message: "cannot be changed without a new token; hint: give reset.token a new value"
+              rule: "!has(self.reset) || !has(oldSelf.reset) || self.reset == oldSelf.reset || self.reset.token != oldSelf.reset.token"
+            - fieldPath: .reset.to.snapshot
+              message: "must not be this reset's own token; hint: use the token of the reset to undo"
+              rule: "!has(self.reset) || !has(self.reset.to.snapshot) || self.reset.to.snapshot != self.reset.token"
+            - fieldPath: .reset.topics
+              message: "is required with mustExist: false, because a new group has no committed offsets"
+              rule: "!has(self.reset) || !has(self.reset.mustExist) || self.reset.mustExist || (has(self.reset.topics) && size(self.reset.topics) > 0)"
+            - fieldPath: .lag.warn
+              message: may not exceed lag.critical
+              rule: "!has(self.lag) || !has(self.lag.warn) || !has(self.lag.critical) || self.lag.warn <= self.lag.critical"
+          status:
+            description: Observed state of a ConsumerGroup.
+            nullable: true
+            properties:
+              conditions:
+                description: Current conditions of the group. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              coordinator:
+                description: The broker that coordinates the group.
+                format: int32
+                type: integer
+              lag:
+                description: Consumer lag of the group.
+                properties:
+                  behindSince:
+                    description: >-
+                      Timestamp of the oldest unconsumed record (RFC 3339). Set only if the group has
+                      lag.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  max:
+                    description: The largest lag of any partition.
+                    format: int64
+                    type: integer
+                  maxPartition:
+                    description: The partition with the largest lag, as `topic-partition`.
+                    maxLength: 264
+                    type: string
+                  progressedAt:
+                    description: When a committed offset last moved, RFC 3339.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  total:
+                    description: Lag in records, summed over the partitions with a committed offset.
+                    format: int64
+                    type: integer
+                  trend:
+                    description: "`Growing`: lag is increasing. `Draining`: lag is decreasing. `Flat`: lag is steady."
+                    enum:
+                    - Growing
+                    - Draining
+                    - Flat
+                    type: string
+                  uncommitted:
+                    description: Partitions of the group's topics without a committed offset.
+                    format: int64
+                    type: integer
+                required:
+                - max
+                - total
+                - trend
+                - uncommitted
+                type: object
+              lastReset:
+                description: The most recent offset reset.
+                properties:
+                  finishedAt:
+                    description: When the reset finished (RFC 3339).
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  message:
+                    description: Why the reset is pending or was rejected.
+                    maxLength: 4096
+                    type: string
+                  partitions:
+                    default: 0
+                    description: Number of partitions that the reset changes.
+                    format: int32
+                    type: integer
+                  phase:
+                    description: |-
+                      `Pending`: waiting for members to leave. `Planned`: dry run finished. `Applying`: in
+                      progress. `Complete`: applied and verified. `Rejected`: nothing changed; retry with a new
+                      token. `Overwritten`: applied, but a member then committed its old offsets.
+                    enum:
+                    - Pending
+                    - Planned
+                    - Applying
+                    - Complete
+                    - Rejected
+                    - Overwritten
+                    type: string
+                  plan:
+                    description: Offset changes for the first 64 partitions.
+                    items:
+                      description: The offset change for one partition.
+                      properties:
+                        from:
+                          description: The committed offset before the reset, if any.
+                          format: int64
+                          type: integer
+                        partition:
+                          description: The partition.
+                          format: int32
+                          type: integer
+                        to:
+                          description: |-
+                            The committed offset after the reset. Omitted if the status was rebuilt from the broker's
+                            reset journal, which stores only the previous offsets.
+                          format: int64
+                          type: integer
+                        topic:
+                          description: The topic's name in Kafka.
+                          maxLength: 249
+                          type: string
+                      required:
+                      - partition
+                      - topic
+                      type: object
+                    maxItems: 64
+                    type: array
+                  startedAt:
+                    description: |-
+                      When the operator first saw the reset (RFC 3339). `ago` and `deadline` are measured from
+                      this time.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  token:
+                    description: The reset's token.
+                    maxLength: 64
+                    type: string
+                required:
+                - phase
+                - startedAt
+                - token
+                type: object
+              members:
+                default: 0
+                description: Number of members.
+                format: int32
+                type: integer
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              protocol:
+                description: Protocol type of the group, for example `consumer`.
+                maxLength: 256
+                type: string
+              state:
+                description: |-
+                  `Empty`: no members. `PreparingRebalance`: members are joining. `CompletingRebalance`:
+                  partitions are being assigned. `Stable`: members have their assignments. `Dead`: being
+                  deleted. `NotFound`: the group does not exist.
+                enum:
+                - Empty
+                - PreparingRebalance
+                - CompletingRebalance
+                - Stable
+                - Dead
+                - NotFound
+                type: string
+              topics:
+                description: The topics with the largest lag; at most 32.
+                items:
+                  description: One topic of the group.
+                  properties:
+                    committedPartitions:
+                      description: Number of partitions with a committed offset.
+                      format: int32
+                      type: integer
+                    lag:
+                      description: Lag in records of the partitions with a committed offset.
+                      format: int64
+                      type: integer
+                    name:
+                      description: The topic's name in Kafka.
+                      maxLength: 249
+                      type: string
+                    partitions:
+                      description: Number of partitions.
+                      format: int32
+                      type: integer
+                  required:
+                  - committedPartitions
+                  - lag
+                  - name
+                  - partitions
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+            type: object
+        required:
+        - spec
+        title: ConsumerGroup
+        type: object
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: users.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: User
+    plural: users
+    shortNames:
+    - klu
+    singular: user
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.principal
+      name: Principal
+      type: string
+    - jsonPath: .status.secretName
+      name: Secret
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: One principal's credential, ACLs and quotas, with a Secret for its application.
+        properties:
+          spec:
+            description: Desired state of a User.
+            properties:
+              acls:
+                description: >-
+                  Additional ACLs. ACLs of this principal that the resource does not declare are
+                  removed.
+                items:
+                  description: Allows or denies operations on a resource.
+                  properties:
+                    deny:
+                      default: false
+                      description: If true, the operations are denied, even if another rule allows them.
+                      type: boolean
+                    host:
+                      description: The client IP address that the rule applies to. Defaults to all.
+                      maxLength: 64
+                      pattern: ^(\*|[0-9a-fA-F.:/]+)$
+                      type: string
+                    name:
+                      description: Name of the resource, or `*` for all. Must be omitted for `Cluster`.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    operations:
+                      description: |-
+                        Any of `All`, `Read`, `Write`, `Create`, `Delete`, `Alter`, `Describe`, `ClusterAction`,
+                        `DescribeConfigs`, `AlterConfigs` and `IdempotentWrite`.
+                      items:
+                        description: Operations, with their codes in the Kafka protocol.
+                        enum:
+                        - All
+                        - Read
+                        - Write
+                        - Create
+                        - Delete
+                        - Alter
+                        - Describe
+                        - ClusterAction
+                        - DescribeConfigs
+                        - AlterConfigs
+                        - IdempotentWrite
+                        type: string
+                      maxItems: 11
+                      minItems: 1
+                      type: array
+                    prefix:
+                      default: false
+                      description: If true, the rule applies to all names that begin with `name`.
+                      type: boolean
+                    resource:
+                      description: Type of the resource.
+                      enum:
+                      - Topic
+                      - Group
+                      - Cluster
+                      - TransactionalId
+                      type: string
+                  required:
+                  - operations
+                  - resource
+                  type: object
+                maxItems: 256
+                type: array
+              authentication:
+                description: The user's credential.
+                properties:
+                  passwordSecretRef:
+                    description: A Secret in this namespace that holds the password. By default one is generated.
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  rotation:
+                    description: |-
+                      Set this to a new value to replace the generated credential. Connections that use the old
+                      one are closed.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                  type:
+                    description: |-
+                      `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
+                      `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
+                      such as an OAuth subject. Immutable.
+                    enum:
+                    - SCRAM
+                    - TLS
+                    - External
+                    type: string
+                required:
+                - type
+                type: object
+              clusterRef:
+                description: The Cluster that the user belongs to. Immutable.
+                properties:
+                  name:
+                    description: The Cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              consumer:
+                description: "Allows consuming: `Read` and `Describe`."
+                properties:
+                  groups:
+                    description: Consumer group ids. A trailing `*` makes an id a prefix.
+                    items:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  topics:
+                    description: Topic names. A trailing `*` makes a name a prefix.
+                    items:
+                      maxLength: 250
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]*\*?$
+                      type: string
+                    maxItems: 256
+                    minItems: 1
+                    type: array
+                required:
+                - topics
+                type: object
+              listener:
+                description: |-
+                  The listener that the Secret's settings connect to. Defaults to the first one that accepts
+                  this type of credential.
+                maxLength: 15
+                minLength: 1
+                type: string
+              mountPath:
+                description: |-
+                  Where the application mounts the Secret, for the paths in `librdkafka.properties`. Defaults
+                  to `/etc/klamm-user`.
+                maxLength: 512
+                pattern: ^/\S+$
+                type: string
+              producer:
+                description: "Allows producing: `Write` and `Describe`."
+                properties:
+                  topics:
+                    description: Topic names. A trailing `*` makes a name a prefix.
+                    items:
+                      maxLength: 250
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]*\*?$
+                      type: string
+                    maxItems: 256
+                    minItems: 1
+                    type: array
+                  transactionalIds:
+                    description: Transactional ids. A trailing `*` makes an id a prefix.
+                    items:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                required:
+                - topics
+                type: object
+              quotas:
+                description: Limits per broker, shared by all of the user's connections.
+                properties:
+                  consumerByteRate:
+                    description: Bytes fetched per second, for example `10Mi`.
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  producerByteRate:
+                    description: Bytes produced per second, for example `10Mi`.
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  requestPercentage:
+                    description: Request handling time, as a percentage of one thread.
+                    format: int32
+                    maximum: 100000
+                    minimum: 1
+                    type: integer
+                type: object
+              secretName:
+                description: Name of the generated Secret. Defaults to the resource's name. Immutable.
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9][a-z0-9.-]*$
+                type: string
+              username:
+                description: |-
+                  The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
+                  it is prefixed with the namespace and a dot. Immutable.
+                maxLength: 255
+                minLength: 1
+                type: string
+            required:
+            - authentication
+            - clusterRef
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .clusterRef
+              message: "is immutable; hint: create a new User"
+              rule: self.clusterRef == oldSelf.clusterRef
+            - fieldPath: .username
+              message: "is immutable; hint: create a new User"
+              rule: >-
+                has(self.username) == has(oldSelf.username) && (!has(self.username) ||
+                self.username == oldSelf.username)
+            - fieldPath: .secretName
+              message: "is immutable; hint: create a new User"
+              rule: >-
+                has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) ||
+                self.secretName == oldSelf.secretName)
+            - fieldPath: .authentication.type
+              message: "is immutable; hint: create a new User"
+              rule: self.authentication.type == oldSelf.authentication.type
+            - fieldPath: .authentication.passwordSecretRef
+              message: "requires type SCRAM and excludes rotation; hint: to rotate the password, change it in your Secret"
+              rule: "!has(self.authentication.passwordSecretRef) || (self.authentication.type == 'SCRAM' && !has(self.authentication.rotation))"
+            - fieldPath: .acls
+              message: need a name, except for the resource Cluster, which takes none
+              rule: "!has(self.acls) || self.acls.all(it, has(it.name) == (it.resource != 'Cluster'))"
+          status:
+            description: Observed state of a User.
+            nullable: true
+            properties:
+              clusterCA:
+                description: >-
+                  SHA-256 fingerprint of the newest cluster CA in the Secret. A CA replacement
+                  waits for it.
+                maxLength: 64
+                type: string
+              conditions:
+                description: Current conditions of the User. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              notAfter:
+                description: When the certificate in the Secret expires (RFC 3339).
+                format: date-time
+                maxLength: 40
+                type: string
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              principal:
+                description: The principal that this resource manages.
+                maxLength: 512
+                type: string
+              secretName:
+                description: The Secret with the credential and client settings.
+                maxLength: 253
+                type: string
+            type: object
+        required:
+        - spec
+        title: User
+        type: object
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}

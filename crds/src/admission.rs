@@ -1,0 +1,92 @@
+//! The ValidatingAdmissionPolicies that ship with the CRDs.
+//!
+//! They hold the rules that a CRD cannot: those that read `config` or a size, whose values have several types, and those
+//! about names, which must not block the deletion of an existing resource.
+
+use serde_json::{Value, json};
+
+use crate::rules::{Declared, Holds};
+use crate::{Cluster, GROUP, Topic};
+
+/// The longest name of a Cluster, from which DNS labels are derived.
+pub const CLUSTER_NAME_MAX: usize = 40;
+/// The longest name of a StatefulSet: Kubernetes appends 11 characters for a label of at most 63.
+const STATEFUL_SET_NAME_MAX: usize = 52;
+
+/// The policies and their bindings, as YAML.
+pub fn yaml() -> String {
+    let names = vec![
+        validation(
+            &format!(
+                "oldObject != null || (size(object.metadata.name) <= {CLUSTER_NAME_MAX} && \
+                 !object.metadata.name.contains('.'))"
+            ),
+            &format!("metadata.name: must have no dot and at most {CLUSTER_NAME_MAX} characters"),
+        ),
+        validation(
+            &format!(
+                "!has(self.nodePools) || self.nodePools.all(pool, \
+                 size(object.metadata.name) + 1 + size(pool.name) <= {STATEFUL_SET_NAME_MAX} || \
+                 (oldObject != null && has(oldSelf.nodePools) && \
+                 oldSelf.nodePools.exists(old, old.name == pool.name)))"
+            ),
+            &format!(
+                "spec.nodePools: the name CLUSTER-POOL must have at most {STATEFUL_SET_NAME_MAX} characters"
+            ),
+        ),
+    ];
+    let objects = [policy::<Cluster>(names), policy::<Topic>(Vec::new())].concat();
+    let text = |it: &Value| serde_saphyr::to_string(it).expect("a policy is strings and maps");
+    format!(
+        "{}{}",
+        crate::yaml::GENERATED,
+        objects.iter().map(text).collect::<Vec<_>>().join("---\n")
+    )
+}
+
+fn validation(cel: &str, message: &str) -> Value {
+    let expression = cel.replace("oldSelf.", "oldObject.spec.").replace("self.", "object.spec.");
+    json!({ "expression": expression, "message": message })
+}
+
+fn policy<T: Declared>(mut validations: Vec<Value>) -> [Value; 2] {
+    validations.push(validation(
+        "!has(self.config) || self.config.all(key, \
+         type(self.config[key]) != list && type(self.config[key]) != map)",
+        "spec.config: values must be strings, numbers or booleans",
+    ));
+    for rule in T::rules().iter().filter(|rule| rule.needs_policy()) {
+        let cel = match rule.holds {
+            Holds::Always(_) => rule.cel.to_owned(),
+            Holds::OnUpdate(_) => format!("oldObject == null || ({})", rule.cel),
+        };
+        validations.push(validation(&cel, &format!("spec{}: {}", rule.field, rule.message)));
+    }
+    let plural = T::crd().spec.names.plural;
+    let name = format!("klamm-{plural}");
+    let object = |kind: &str, spec: Value| {
+        json!({
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": kind,
+            "metadata": { "name": name, "annotations": { "helm.sh/resource-policy": "keep" } },
+            "spec": spec,
+        })
+    };
+    let policy = json!({
+        "failurePolicy": "Fail",
+        "matchConstraints": { "resourceRules": [{
+            "apiGroups": [GROUP], "apiVersions": ["*"], "resources": [plural],
+            "operations": ["CREATE", "UPDATE"],
+        }]},
+        "matchConditions": [{
+            "name": "spec-changed",
+            "expression": "oldObject == null || object.spec != oldObject.spec",
+        }],
+        "validations": validations,
+    });
+    let binding = json!({ "policyName": name, "validationActions": ["Deny"] });
+    [
+        object("ValidatingAdmissionPolicy", policy),
+        object("ValidatingAdmissionPolicyBinding", binding),
+    ]
+}

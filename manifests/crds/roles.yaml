@@ -1,0 +1,25 @@
+# Adds Klamm's kinds to the built-in roles view, edit and admin. Only the operator writes a status.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: klamm-view
+  labels:
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [klamm.io]
+    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: klamm-edit
+  labels:
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [klamm.io]
+    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    verbs: [create, update, patch, delete, deletecollection]

@@ -1,0 +1,375 @@
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: users.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: User
+    plural: users
+    shortNames:
+    - klu
+    singular: user
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.principal
+      name: Principal
+      type: string
+    - jsonPath: .status.secretName
+      name: Secret
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: One principal's credential, ACLs and quotas, with a Secret for its application.
+        properties:
+          spec:
+            description: Desired state of a User.
+            properties:
+              acls:
+                description: >-
+                  Additional ACLs. ACLs of this principal that the resource does not declare are
+                  removed.
+                items:
+                  description: Allows or denies operations on a resource.
+                  properties:
+                    deny:
+                      default: false
+                      description: If true, the operations are denied, even if another rule allows them.
+                      type: boolean
+                    host:
+                      description: The client IP address that the rule applies to. Defaults to all.
+                      maxLength: 64
+                      pattern: ^(\*|[0-9a-fA-F.:/]+)$
+                      type: string
+                    name:
+                      description: Name of the resource, or `*` for all. Must be omitted for `Cluster`.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    operations:
+                      description: |-
+                        Any of `All`, `Read`, `Write`, `Create`, `Delete`, `Alter`, `Describe`, `ClusterAction`,
+                        `DescribeConfigs`, `AlterConfigs` and `IdempotentWrite`.
+                      items:
+                        description: Operations, with their codes in the Kafka protocol.
+                        enum:
+                        - All
+                        - Read
+                        - Write
+                        - Create
+                        - Delete
+                        - Alter
+                        - Describe
+                        - ClusterAction
+                        - DescribeConfigs
+                        - AlterConfigs
+                        - IdempotentWrite
+                        type: string
+                      maxItems: 11
+                      minItems: 1
+                      type: array
+                    prefix:
+                      default: false
+                      description: If true, the rule applies to all names that begin with `name`.
+                      type: boolean
+                    resource:
+                      description: Type of the resource.
+                      enum:
+                      - Topic
+                      - Group
+                      - Cluster
+                      - TransactionalId
+                      type: string
+                  required:
+                  - operations
+                  - resource
+                  type: object
+                maxItems: 256
+                type: array
+              authentication:
+                description: The user's credential.
+                properties:
+                  passwordSecretRef:
+                    description: A Secret in this namespace that holds the password. By default one is generated.
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9][a-z0-9.-]*$
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  rotation:
+                    description: |-
+                      Set this to a new value to replace the generated credential. Connections that use the old
+                      one are closed.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                  type:
+                    description: |-
+                      `SCRAM`: a password, for the principal `User:NAME`. `TLS`: a certificate, for
+                      `User:CN=NAME`. `External`: no credential or Secret, only ACLs and quotas for `User:NAME`,
+                      such as an OAuth subject. Immutable.
+                    enum:
+                    - SCRAM
+                    - TLS
+                    - External
+                    type: string
+                required:
+                - type
+                type: object
+              clusterRef:
+                description: The Cluster that the user belongs to. Immutable.
+                properties:
+                  name:
+                    description: The Cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              consumer:
+                description: "Allows consuming: `Read` and `Describe`."
+                properties:
+                  groups:
+                    description: Consumer group ids. A trailing `*` makes an id a prefix.
+                    items:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  topics:
+                    description: Topic names. A trailing `*` makes a name a prefix.
+                    items:
+                      maxLength: 250
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]*\*?$
+                      type: string
+                    maxItems: 256
+                    minItems: 1
+                    type: array
+                required:
+                - topics
+                type: object
+              listener:
+                description: |-
+                  The listener that the Secret's settings connect to. Defaults to the first one that accepts
+                  this type of credential.
+                maxLength: 15
+                minLength: 1
+                type: string
+              mountPath:
+                description: |-
+                  Where the application mounts the Secret, for the paths in `librdkafka.properties`. Defaults
+                  to `/etc/klamm-user`.
+                maxLength: 512
+                pattern: ^/\S+$
+                type: string
+              producer:
+                description: "Allows producing: `Write` and `Describe`."
+                properties:
+                  topics:
+                    description: Topic names. A trailing `*` makes a name a prefix.
+                    items:
+                      maxLength: 250
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9._-]*\*?$
+                      type: string
+                    maxItems: 256
+                    minItems: 1
+                    type: array
+                  transactionalIds:
+                    description: Transactional ids. A trailing `*` makes an id a prefix.
+                    items:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                required:
+                - topics
+                type: object
+              quotas:
+                description: Limits per broker, shared by all of the user's connections.
+                properties:
+                  consumerByteRate:
+                    description: Bytes fetched per second, for example `10Mi`.
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  producerByteRate:
+                    description: Bytes produced per second, for example `10Mi`.
+                    maxLength: 24
+                    maximum: 999999999999999
+                    minimum: 0
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
+                    x-kubernetes-int-or-string: true
+                  requestPercentage:
+                    description: Request handling time, as a percentage of one thread.
+                    format: int32
+                    maximum: 100000
+                    minimum: 1
+                    type: integer
+                type: object
+              secretName:
+                description: Name of the generated Secret. Defaults to the resource's name. Immutable.
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9][a-z0-9.-]*$
+                type: string
+              username:
+                description: |-
+                  The user name in Kafka. Defaults to the resource's name. Outside the Cluster's namespace,
+                  it is prefixed with the namespace and a dot. Immutable.
+                maxLength: 255
+                minLength: 1
+                type: string
+            required:
+            - authentication
+            - clusterRef
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .clusterRef
+              message: "is immutable; hint: create a new User"
+              rule: self.clusterRef == oldSelf.clusterRef
+            - fieldPath: .username
+              message: "is immutable; hint: create a new User"
+              rule: >-
+                has(self.username) == has(oldSelf.username) && (!has(self.username) ||
+                self.username == oldSelf.username)
+            - fieldPath: .secretName
+              message: "is immutable; hint: create a new User"
+              rule: >-
+                has(self.secretName) == has(oldSelf.secretName) && (!has(self.secretName) ||
+                self.secretName == oldSelf.secretName)
+            - fieldPath: .authentication.type
+              message: "is immutable; hint: create a new User"
+              rule: self.authentication.type == oldSelf.authentication.type
+            - fieldPath: .authentication.passwordSecretRef
+              message: "requires type SCRAM and excludes rotation; hint: to rotate the password, change it in your Secret"
+              rule: "!has(self.authentication.passwordSecretRef) || (self.authentication.type == 'SCRAM' && !has(self.authentication.rotation))"
+            - fieldPath: .acls
+              message: need a name, except for the resource Cluster, which takes none
+              rule: "!has(self.acls) || self.acls.all(it, has(it.name) == (it.resource != 'Cluster'))"
+          status:
+            description: Observed state of a User.
+            nullable: true
+            properties:
+              clusterCA:
+                description: >-
+                  SHA-256 fingerprint of the newest cluster CA in the Secret. A CA replacement
+                  waits for it.
+                maxLength: 64
+                type: string
+              conditions:
+                description: Current conditions of the User. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              notAfter:
+                description: When the certificate in the Secret expires (RFC 3339).
+                format: date-time
+                maxLength: 40
+                type: string
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              principal:
+                description: The principal that this resource manages.
+                maxLength: 512
+                type: string
+              secretName:
+                description: The Secret with the credential and client settings.
+                maxLength: 253
+                type: string
+            type: object
+        required:
+        - spec
+        title: User
+        type: object
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}

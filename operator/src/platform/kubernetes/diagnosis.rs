@@ -1,0 +1,135 @@
+//! Finds out why a pod is missing or does not start. Kubernetes records most such causes only in Events.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crds::{Cluster, Key, Kind};
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use serde_json::{Value, json};
+
+use super::{BrokerFailure, Kubernetes, Running, RunningNode, pod_of};
+use crate::platform::Platform as _;
+
+/// How long a pod may be absent before Events are read, and how often they are read again.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// The latest diagnosis of each Cluster that has a stopped node.
+#[derive(Default)]
+pub(super) struct Diagnoses(RefCell<BTreeMap<Key, Diagnosis>>);
+
+struct Diagnosis {
+    /// The pod's name and uid.
+    pod: (String, Option<String>),
+    due: Duration,
+    cause: Option<BrokerFailure>,
+}
+
+impl Kubernetes {
+    pub(super) async fn find_cause(
+        &self,
+        cluster: &Cluster,
+        running: &Running,
+    ) -> Option<BrokerFailure> {
+        let (key, now) =
+            (crds::resource::key(Kind::Cluster, &cluster.metadata), self.world.clock.tick());
+        let known = self.diagnoses.0.borrow_mut().remove(&key);
+        let stopped = running
+            .nodes
+            .iter()
+            .filter(|it| !it.is_running && !it.is_going && !cluster.spec.hibernated);
+        let node = stopped.min_by_key(|it| it.uid.is_some())?;
+        let pod = (node.pod.clone(), node.uid.clone());
+        let diagnosis = match known.filter(|it| it.pod == pod) {
+            Some(known) if now < known.due => known,
+            Some(_) => {
+                Diagnosis { pod, due: now + INTERVAL, cause: self.read_cause(cluster, node).await }
+            }
+            None => {
+                let resources = self.resources();
+                self.diagnoses.0.borrow_mut().retain(|key, _| resources.cluster(key).is_some());
+                Diagnosis { pod, due: now + INTERVAL, cause: None }
+            }
+        };
+        self.diagnoses.0.borrow_mut().entry(key).or_insert(diagnosis).cause.clone()
+    }
+
+    async fn read_cause(&self, cluster: &Cluster, node: &RunningNode) -> Option<BrokerFailure> {
+        let cached = |kind: &str, name: &str| {
+            let metadata = json!({ "name": name, "namespace": cluster.metadata.namespace });
+            self.cache.borrow().object(&json!({ "kind": kind, "metadata": metadata }))
+        };
+        if node.uid.is_none() {
+            let set = cached("StatefulSet", node.set())?;
+            let (reason, message) = self
+                .latest_event(
+                    &set,
+                    &["FailedCreate", "SuccessfulCreate"],
+                    &format!("{} ", node.pod),
+                )
+                .await?;
+            return (reason == "FailedCreate").then_some(BrokerFailure::PodRejected(message));
+        }
+        let name = format!("data-{}", node.pod);
+        if let Some(claim) =
+            cached("PersistentVolumeClaim", &name).filter(|it| it["status"]["phase"] == "Pending")
+        {
+            let (reason, message) = self
+                .latest_event(
+                    &claim,
+                    &["ProvisioningFailed", "FailedBinding", "ExternalProvisioning"],
+                    "",
+                )
+                .await?;
+            let message = format!("claim {name}: {message}");
+            let is_lasting =
+                reason == "FailedBinding" || message.contains("storageclass.storage.k8s.io");
+            return Some(if is_lasting {
+                BrokerFailure::VolumeUnavailable(message)
+            } else {
+                BrokerFailure::Starting(message)
+            });
+        }
+        node.machine.as_ref()?;
+        let reasons =
+            ["FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox", "Pulling", "Started"];
+        let (reason, message) = self.latest_event(&pod_of(cluster, node), &reasons, "").await?;
+        (reason != "Started").then(|| BrokerFailure::Starting(format!("{}: {message}", node.pod)))
+    }
+
+    /// The reason and message of an object's latest Event that has one of `reasons` and mentions `text`.
+    async fn latest_event(
+        &self,
+        object: &Value,
+        reasons: &[&str],
+        text: &str,
+    ) -> Option<(String, String)> {
+        let meta = &object["metadata"];
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Event"));
+        let api: Api<DynamicObject> = Api::namespaced_with(
+            self.writer.client().clone(),
+            meta["namespace"].as_str()?,
+            &resource,
+        );
+        let selector =
+            ListParams::default().fields(&format!("involvedObject.uid={}", meta["uid"].as_str()?));
+        let _turn = self.writer.turn().await;
+        let events = api
+            .list(&selector)
+            .await
+            .inspect_err(|error| tracing::debug!(%error, "cannot list Events"))
+            .ok()?;
+        let relevant = events.items.iter().filter_map(|event| {
+            let field = |key: &str| event.data[key].as_str().unwrap_or_default();
+            // Waiting for a provisioner is repeated beside its errors. Times have whole seconds, so failures win ties.
+            let order = (
+                field("reason") != "ExternalProvisioning",
+                field("lastTimestamp"),
+                field("type") == "Warning",
+            );
+            (reasons.contains(&field("reason")) && field("message").contains(text))
+                .then(|| (order, field("reason"), field("message")))
+        });
+        relevant.max().map(|(_, reason, message)| (reason.to_owned(), message.to_owned()))
+    }
+}

@@ -1,0 +1,49 @@
+//! The Services and routes of external listeners that the API server has rejected. They are reported and retried, and do
+//! not hold up the rest of the Cluster.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{BrokerFailure, PlatformError, render};
+
+const RETRY_AFTER: Duration = Duration::from_secs(20);
+
+/// Errors by the hash of the rendered object, with the time of the next attempt.
+#[derive(Default)]
+pub(super) struct Rejected(RefCell<BTreeMap<String, (BrokerFailure, Duration)>>);
+
+impl Rejected {
+    /// Remembers the error if the Cluster can do without the object, and otherwise returns it.
+    pub(super) fn tolerate(
+        &self,
+        object: &Value,
+        error: PlatformError,
+        now: Duration,
+    ) -> Result<(), PlatformError> {
+        let is_optional = object["metadata"]["labels"][render::LISTENER_LABEL].is_string();
+        let failure = match error {
+            PlatformError::Invalid(why) if is_optional => BrokerFailure::InvalidSpec(why),
+            PlatformError::Forbidden(why) if is_optional => BrokerFailure::Forbidden(why),
+            error => return Err(error),
+        };
+        let mut all = self.0.borrow_mut();
+        all.retain(|_, (_, until)| now < *until + RETRY_AFTER);
+        all.insert(hash(object).to_owned(), (failure, now + RETRY_AFTER));
+        Ok(())
+    }
+
+    pub(super) fn is_due(&self, object: &Value, now: Duration) -> bool {
+        self.0.borrow().get(hash(object)).is_none_or(|(_, until)| *until <= now)
+    }
+
+    pub(super) fn failure(&self, object: &Value) -> Option<BrokerFailure> {
+        self.0.borrow().get(hash(object)).map(|(failure, _)| failure.clone())
+    }
+}
+
+fn hash(object: &Value) -> &str {
+    object["metadata"]["annotations"][render::RENDERED_ANNOTATION].as_str().unwrap_or_default()
+}
