@@ -60,7 +60,7 @@ fn noted(cluster: &Value) -> Option<&str> {
     cluster["metadata"]["annotations"][FENCE_ANNOTATION].as_str()
 }
 
-fn note(kubectl: &Kubectl, cluster: &Value, note: &str) -> Result<(), Failure> {
+pub(super) fn note(kubectl: &Kubectl, cluster: &Value, note: &str) -> Result<(), Failure> {
     let name = name_of(cluster);
     kubectl.run(&["annotate", "clusters.klamm.io", &name, "--overwrite", note]).map(drop)
 }

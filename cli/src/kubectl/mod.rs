@@ -29,6 +29,7 @@ mod evidence;
 mod fence;
 mod forward;
 mod program;
+mod recover;
 mod remove;
 mod replace;
 mod report;
@@ -115,6 +116,8 @@ enum Command {
     Fence(fence::FenceArgs),
     /// Resume the fenced broker
     Unfence(Wait),
+    /// Rebuild the metadata quorum after most voters have lost their disks
+    Recover(recover::RecoverArgs),
     /// Upgrade the brokers to another image
     Upgrade(declare::UpgradeArgs),
     /// Stop all brokers and keep their volumes
@@ -158,6 +161,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Fence(args) => fence::fence(&kubectl, &cluster, &args),
         Command::Unfence(wait) => fence::unfence(&kubectl, &cluster, &wait),
         Command::Upgrade(args) => declare::upgrade(&kubectl, &cluster, &args),
+        Command::Recover(args) => recover::run(&kubectl, &cluster, &args),
         Command::Hibernate => declare::hibernate(&kubectl, &cluster, true),
         Command::Resume => declare::hibernate(&kubectl, &cluster, false),
         Command::Cluster(args) => forwarded(&|| cluster::run(&args)),

@@ -91,7 +91,10 @@ impl Kubectl {
 
     fn start_with(&self, arguments: &[&str], stdin: Stdio) -> Result<Child, Failure> {
         let mut command = Command::new("kubectl");
-        command.args(arguments).args(&self.flags);
+        // What follows `--` belongs to the program in the pod.
+        let (own, remote) = arguments
+            .split_at(arguments.iter().position(|it| *it == "--").unwrap_or(arguments.len()));
+        command.args(own).args(&self.flags).args(remote);
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().map_err(|error| absent(&error))
     }

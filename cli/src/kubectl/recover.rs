@@ -1,0 +1,110 @@
+//! `kubectl klamm recover`: fences a surviving voter, runs `klamm cluster recover` on its volume, and starts it again.
+
+use operator::cluster::render::{FENCE_ANNOTATION, FENCED};
+use serde_json::Value;
+
+use super::fence::note;
+use super::program::{Kubectl, name_of, text};
+use super::restart::pods_of;
+use crate::failure::Failure;
+use crate::options::Wait;
+use crate::output;
+
+/// Rebuild the metadata quorum after most voters have lost their disks.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The broker is restarted. Without --accept-data-loss, the command only shows its \
+                  metadata and exits with 1. Inspect each surviving voter, then recover the one \
+                  with the highest term and metadata offset. Later metadata changes are lost, as \
+                  are records that were only on the lost disks."
+)]
+pub(super) struct RecoverArgs {
+    /// Id of a voter whose disk survived
+    broker: i64,
+    /// Make this broker the only voter, accepting the loss of recent metadata changes
+    #[arg(long)]
+    accept_data_loss: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+pub(super) fn run(kubectl: &Kubectl, cluster: &Value, args: &RecoverArgs) -> Result<(), Failure> {
+    let pod = pods_of(cluster, &[args.broker])?.concat();
+    check_state(cluster)?;
+    output::note(format_args!("stopping {pod}"));
+    restart(kubectl, cluster, &pod, args, true)?;
+    let result = recover(kubectl, &pod, args);
+    output::note(format_args!("starting {pod}"));
+    restart(kubectl, cluster, &pod, args, false)?;
+    result?;
+    if !args.wait.is_wanted {
+        return output::line("the brokers are rejoining; follow them with `kubectl klamm status`");
+    }
+    args.wait.until_none(1, "clusters", || {
+        Ok(u64::from(ready(&kubectl.cluster(Some(&name_of(cluster)))?)["reason"] != "Available"))
+    })?;
+    output::line("the quorum is recovered; check the partitions with `kubectl klamm doctor`")
+}
+
+fn ready(cluster: &Value) -> &Value {
+    let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.find(|it| it["type"] == "Ready").unwrap_or(&Value::Null)
+}
+
+fn check_state(cluster: &Value) -> Result<(), Failure> {
+    if cluster["spec"]["storage"]["ephemeral"] == true {
+        return Err(Failure::new("ephemeral storage cannot be recovered")
+            .hint("delete the Cluster and create it again"));
+    }
+    let reason = text(&ready(cluster)["reason"]);
+    // A single broker with corrupt metadata fails to start.
+    let is_single = cluster["status"]["brokers"].as_array().is_some_and(|it| it.len() == 1);
+    if reason == "QuorumLost" || (is_single && ["InvalidConfig", "BrokerDown"].contains(&reason)) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("Cluster {} reports {reason}, not QuorumLost", name_of(cluster)))
+        .hint("voters that are merely down must be brought back; see `kubectl klamm doctor`"))
+}
+
+/// Without a quorum the operator gets no disruption lease, so the pod is deleted here.
+fn restart(
+    kubectl: &Kubectl,
+    cluster: &Value,
+    pod: &str,
+    args: &RecoverArgs,
+    is_fenced: bool,
+) -> Result<(), Failure> {
+    let change = if is_fenced { format!("={}", args.broker) } else { "-".to_owned() };
+    note(kubectl, cluster, &format!("{FENCE_ANNOTATION}{change}"))?;
+    args.wait.until_none(1, "settings", || {
+        let files = kubectl.get(&["configmap", &format!("{}-brokers", name_of(cluster))])?;
+        let has_fence =
+            files.iter().any(|it| text(&it["data"][format!("{pod}.properties")]).contains(FENCED));
+        Ok(u64::from(has_fence != is_fenced))
+    })?;
+    kubectl.run(&["delete", "pod", pod, "--ignore-not-found"])?;
+    if !is_fenced {
+        return Ok(());
+    }
+    args.wait.until_none(1, "pods", || {
+        let found = kubectl.get(&["pod", pod, "--ignore-not-found"])?;
+        Ok(u64::from(!found.iter().any(|it| it["status"]["phase"] == "Running")))
+    })
+}
+
+/// The data directory's lock makes this fail if the broker is running after all.
+fn recover(kubectl: &Kubectl, pod: &str, args: &RecoverArgs) -> Result<(), Failure> {
+    let mut command = vec!["exec", pod, "-c", "broker", "--", "/usr/bin/klamm"];
+    command.extend(["cluster", "recover", "--data-dir", "/data/klamm"]);
+    command.extend(args.accept_data_loss.then_some("--accept-data-loss"));
+    let done = kubectl.start(&command)?.wait_with_output().map_err(Failure::new)?;
+    output::line(String::from_utf8_lossy(&done.stdout).trim_end())?;
+    let notes = String::from_utf8_lossy(&done.stderr);
+    notes.lines().filter(|it| it.starts_with("warning: ")).for_each(output::note);
+    if done.status.success() {
+        return Ok(());
+    }
+    let line = |prefix| notes.lines().find_map(|it| it.strip_prefix(prefix));
+    Err(Failure::new(line("error: ").unwrap_or(notes.trim()))
+        .hint(line("hint: ").unwrap_or("see `kubectl klamm status`")))
+}
