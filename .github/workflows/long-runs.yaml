@@ -18,6 +18,7 @@ jobs:
           - { name: exactly-once, arguments: "" }
           - name: nemesis
             arguments: --runs 5 --seed ${{ github.run_number }}0
+          - { name: migration, arguments: "" }
           - { name: mutants, arguments: "" }
           - { name: conformance, arguments: "" }
           - { name: seaweedfs, arguments: "" }

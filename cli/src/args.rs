@@ -72,6 +72,9 @@ pub(crate) enum Command {
     /// Repair a stopped broker's data directory
     #[command(subcommand)]
     Repair(commands::repair::RepairCommand),
+    /// Convert another operator's resources to Klamm's
+    #[command(subcommand)]
+    Import(commands::import::ImportCommand),
     /// Create a support bundle
     Report(commands::report::ReportArgs),
     /// Print a completion script for a shell
@@ -107,6 +110,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Top(args) => commands::top::run(&args),
         Command::Doctor(args) => commands::doctor::run(&args),
         Command::Repair(command) => commands::repair::run(&command),
+        Command::Import(command) => commands::import::run(&command),
         Command::Report(args) => commands::report::run(&args),
         Command::Completions(args) => commands::completions::run(&args, Args::command()),
     }

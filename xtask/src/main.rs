@@ -72,6 +72,8 @@ enum Command {
     /// Measure the cost of `/metrics` with 10,000 partitions and 1,000 groups. Requires an idle
     /// machine.
     Metrics(Passed),
+    /// Follow the migration guide from Apache Kafka with MirrorMaker 2, under load.
+    Migration(Passed),
     Mutants(mutants::Args),
     /// Inject faults into three brokers under load and check the clients' history. Requires root.
     Nemesis(Passed),
@@ -130,6 +132,7 @@ fn run(command: Command) -> anyhow::Result<()> {
             programs::harm(root, "conformance", &passed)
         }
         Command::Metrics(passed) => programs::measure(root, "metrics", &passed),
+        Command::Migration(passed) => programs::harm(root, "migration", &passed),
         Command::Mutants(args) => mutants::run(root, &args),
         Command::Nemesis(passed) => programs::harm(root, "nemesis", &passed),
         Command::Partitions(passed) => programs::harm(root, "partitions", &passed),

@@ -9,6 +9,7 @@ pub(crate) mod delete;
 pub(crate) mod doctor;
 pub(crate) mod get;
 pub(crate) mod group;
+pub(crate) mod import;
 pub(crate) mod operator;
 pub(crate) mod produce;
 pub(crate) mod repair;

@@ -3,6 +3,7 @@
 mod broker;
 mod cluster;
 mod commands;
+mod import;
 mod input;
 mod metrics;
 mod operations;

@@ -37,7 +37,7 @@ pub const BUCKET_SETTINGS: [&str; 9] = [
 ];
 
 /// Names of listeners, of ports and of what a Service is called after: another listener may not have them.
-const TAKEN_LISTENERS: [&str; 7] =
+pub const TAKEN_LISTENERS: [&str; 7] =
     ["bootstrap", "brokers", "connection", "controller", "forward", "http", "internal"];
 
 pub(super) const RULES: &[Rule<ClusterSpec>] = &[

@@ -20,7 +20,7 @@ mod consumer_group;
 mod topic;
 mod user;
 
-pub use cluster::{BUCKET_SETTINGS, OWNED_SETTINGS};
+pub use cluster::{BUCKET_SETTINGS, OWNED_SETTINGS, TAKEN_LISTENERS};
 
 /// What is wrong with one field.
 #[derive(Clone, Debug, PartialEq, Eq)]

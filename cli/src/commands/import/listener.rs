@@ -1,0 +1,112 @@
+//! Converts a listener. One whose authentication has no counterpart is left out, never opened.
+
+use serde_json::{Value, json};
+
+use super::source::Field;
+use super::unless_empty;
+
+const TYPES: [(&str, &str); 6] = [
+    ("internal", "Internal"),
+    ("nodeport", "NodePort"),
+    ("loadbalancer", "LoadBalancer"),
+    ("cluster-ip", "ClusterIP"),
+    ("ingress", "Ingress"),
+    ("tlsroute", "TLSRoute"),
+];
+
+pub(super) fn convert(listener: &Field<'_>) -> Option<Value> {
+    try_convert(listener)
+        .inspect_err(|why| listener.note(format!("not carried over, because {why}")))
+        .ok()
+}
+
+fn try_convert(listener: &Field<'_>) -> Result<Value, &'static str> {
+    let type_ = listener.translate("type", &TYPES).ok_or("its type is not supported")?;
+    let authentication = authentication(listener)?;
+    let configuration = listener.at("configuration");
+    let first_of = |field: &Field<'_>, keys: [&str; 2]| {
+        keys.into_iter().map(|key| field.take(key)).find(|it| !it.is_null())
+    };
+    let host = first_of(&configuration, ["advertisedHostTemplate", "hostTemplate"]);
+    let mut host = host.as_ref().and_then(Value::as_str).map(|it| it.replace("{nodeId}", "{id}"));
+    if host.as_ref().is_some_and(|it| it.contains("{nodePodName}")) {
+        return Err("its host template uses {nodePodName}");
+    }
+    let bootstrap_host = configuration.take("bootstrap.host");
+    if host.is_none() && matches!(type_, "Ingress" | "TLSRoute") {
+        host = Some(format!("broker-{{id}}.{}", bootstrap_host.as_str().ok_or("it has no host")?));
+        configuration.at("hostTemplate").note("required, and derived from the bootstrap host");
+    }
+    let brokers = configuration.at("brokers").children();
+    let brokers = brokers.iter().map(|broker| {
+        json!({
+            "id": broker.take("broker"),
+            "advertisedHost": first_of(broker, ["advertisedHost", "host"]),
+            "advertisedPort": broker.take("advertisedPort"),
+            "nodePort": broker.take("nodePort"),
+            "annotations": broker.take("annotations"),
+        })
+    });
+    let mut name = listener.take("name");
+    if let Some(reserved) = name.as_str().filter(|it| crds::rules::TAKEN_LISTENERS.contains(it)) {
+        name = json!(format!("{reserved}1"));
+        listener.at("name").note(format!("reserved, and changed to {name}"));
+    }
+    let mut converted = json!({
+        "name": name,
+        "port": listener.take("port"),
+        "type": type_,
+        "tls": listener.take("tls"),
+        "authentication": authentication,
+        "networkPolicyPeers": unless_empty(listener.take("networkPolicyPeers")),
+        "advertisedHost": host,
+        "bootstrapHost": bootstrap_host,
+        "nodePort": configuration.take("bootstrap.nodePort"),
+        "bootstrapAnnotations": configuration.take("bootstrap.annotations"),
+        "alternativeNames": configuration.take("bootstrap.alternativeNames"),
+        "brokers": unless_empty(brokers.collect()),
+    });
+    for key in ["externalTrafficPolicy", "loadBalancerSourceRanges", "parentRefs"] {
+        converted[key] = configuration.take(key);
+    }
+    match type_ {
+        "Ingress" => converted["ingressClassName"] = configuration.take("class"),
+        "LoadBalancer" => converted["loadBalancerClass"] = configuration.take("class"),
+        _ => {}
+    }
+    let own = configuration.at("brokerCertChainAndKey");
+    if own.value["certificate"] == "tls.crt" && own.value["key"] == "tls.key" {
+        converted["certificateSecretName"] = own.take_all()["secretName"].clone();
+    }
+    Ok(converted)
+}
+
+fn authentication(listener: &Field<'_>) -> Result<Value, &'static str> {
+    let field = listener.at("authentication");
+    if field.value.is_null() {
+        return Ok(Value::Null);
+    }
+    let type_ =
+        field.translate("type", &[("scram-sha-512", "SCRAM"), ("tls", "TLS"), ("oauth", "OAuth")]);
+    let type_ = type_.ok_or("its authentication type is not supported")?;
+    if type_ != "OAuth" {
+        return Ok(json!({ "type": type_ }));
+    }
+    let required = ["validIssuerUri", "clientId", "jwksEndpointUri"].map(|key| field.take(key));
+    if required.iter().any(Value::is_null) || listener.value["tls"] != true {
+        return Err(
+            "OAuth needs tls, validIssuerUri, jwksEndpointUri, and clientId as the audience",
+        );
+    }
+    if !field.value["customClaimCheck"].is_null() {
+        return Err("it would accept more tokens without its customClaimCheck");
+    }
+    if field.take("checkAudience") != true {
+        field.at("checkAudience").note("tokens must now have clientId as their audience");
+    }
+    let [issuer, audience, url] = required;
+    let claim = field.take("userNameClaim");
+    let oauth =
+        json!({ "issuer": issuer, "audience": audience, "jwksUrl": url, "usernameClaim": claim });
+    Ok(json!({ "type": type_, "oauth": oauth }))
+}

@@ -1,0 +1,74 @@
+//! `klamm import strimzi`.
+
+use crds::Resource;
+
+use crate::process::{Said, klamm, write};
+
+const STRIMZI: &str = include_str!("strimzi.yaml");
+
+fn import(text: &str, flags: &[&str]) -> Said {
+    let dir = tempfile::tempdir().expect("a directory");
+    write(&dir.path().join("in.yaml"), text);
+    klamm(dir.path())
+        .args(["import", "strimzi", "-f", "in.yaml"])
+        .args(flags)
+        .output()
+        .expect("klamm runs")
+        .into()
+}
+
+#[test]
+fn resources_are_converted_and_every_other_field_is_listed() {
+    let said = import(STRIMZI, &[]);
+    assert_eq!(said.code, 0, "{said:?}");
+    let parsed: Vec<Resource> =
+        crds::parse(&said.out, "output").into_iter().map(|it| it.expect("valid")).collect();
+    let [Resource::Cluster(cluster), Resource::Topic(topic), Resource::User(user)] = &parsed[..]
+    else {
+        panic!("{said:?}")
+    };
+    let (size, class) = cluster.spec.storage_of(Some("data"));
+    assert_eq!(
+        (cluster.spec.node_count(), size.0.as_str(), class.map(String::as_str)),
+        (7, "1Ti", Some("fast"))
+    );
+    assert!(cluster.spec.listeners.iter().all(|it| it.authentication.is_some()));
+    assert_eq!(cluster.spec.listeners[1].host_of(100).as_deref(), Some("b100.example.org"));
+    assert_eq!(cluster.spec.config["min.insync.replicas"], "2");
+    assert_eq!(topic.spec.config["retention.ms"], "7200000");
+    assert_eq!(user.principal(), "User:CN=app");
+    assert!(user.spec.acls[0].deny && user.spec.acls[0].prefix);
+
+    let mut listed: Vec<&str> =
+        said.err.lines().filter_map(|line| line.split(": ").nth(2)).collect();
+    listed.sort_unstable();
+    assert_eq!(
+        listed,
+        [
+            "spec.cruiseControl",
+            "spec.kafka.config[\"example.plugin.password\"]",
+            "spec.kafka.listeners[0].name",
+            "spec.kafka.listeners[1]",
+            "spec.kafka.version",
+            "spec.quotas.controllerMutationRate",
+            "spec.storage.volumes[1].size",
+            "the whole resource was not carried over",
+        ]
+    );
+    assert!(!format!("{said:?}").contains("hunter2"));
+    assert_eq!(import(STRIMZI, &["--strict"]).code, 1);
+}
+
+#[test]
+fn input_that_cannot_be_converted_is_named() {
+    for (text, expected) in [
+        ("{".to_owned(), "not valid YAML"),
+        ("42".to_owned(), "the input has no Kafka"),
+        (STRIMZI.replace("type: deny", "type: Deny"), "KafkaUser app: an ACL has the unknown type"),
+        (STRIMZI.replace("partitions: 12", "partitions: many"), "spec.partitions"),
+        (STRIMZI.replace("KafkaNodePool", "Other"), "none of its KafkaNodePools"),
+    ] {
+        let said = import(&text, &[]);
+        assert!(said.code == 1 && said.err.contains(expected), "{said:?}");
+    }
+}
