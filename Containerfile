@@ -3,15 +3,17 @@
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /klamm
 COPY . .
+# `release` builds faster, and gives a larger binary.
+ARG PROFILE=shipped
 ENV RUSTFLAGS="-C target-feature=+crt-static"
-RUN cargo build --locked --profile shipped --package klamm --target "$(uname -m)-unknown-linux-gnu" \
- && install -D "target/$(uname -m)-unknown-linux-gnu/shipped/klamm" /image/usr/bin/klamm \
+RUN cargo build --locked --profile "$PROFILE" --package klamm --target "$(uname -m)-unknown-linux-gnu" \
+ && install -D "target/$(uname -m)-unknown-linux-gnu/$PROFILE/klamm" /image/usr/bin/klamm \
  && install -D /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt \
- && mkdir -m 1777 /image/tmp \
+ && mkdir -m 1777 /image/tmp /image/data \
  && printf 'klamm:x:65532:65532:klamm:/:/sbin/nologin\n' > /image/etc/passwd
 
 FROM scratch
 COPY --from=build /image /
-ENV SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
+ENV PATH=/usr/bin SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
 USER 65532:65532
 ENTRYPOINT ["/usr/bin/klamm"]

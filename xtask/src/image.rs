@@ -36,16 +36,21 @@ pub(crate) struct Args {
     /// tests use, with its shared libraries.
     #[arg(long, default_value = "shipped", value_parser = ["shipped", "release", DEV])]
     profile: String,
+    /// Package this Linux binary, with its shared libraries, instead of building one.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["example", "profile"])]
+    binary: Option<PathBuf>,
 }
 
 /// The profile of what is tested, and the only one whose binary is not static.
 const DEV: &str = "dev";
 
+/// This machine's architecture, as images name it.
+pub(crate) const HOST_ARCH: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+
 impl Default for Args {
     fn default() -> Self {
-        let arch = if std::env::consts::ARCH == "aarch64" { "arm64" } else { "amd64" };
-        let (arch, profile) = (arch.into(), "shipped".into());
-        Self { name: None, example: false, output: None, arch, profile }
+        let (arch, profile) = (HOST_ARCH.into(), "shipped".into());
+        Self { name: None, example: false, output: None, arch, profile, binary: None }
     }
 }
 
@@ -58,11 +63,6 @@ pub(crate) fn build_default(root: &Path) -> Result<PathBuf> {
 pub(crate) fn build_dev(root: &Path) -> Result<PathBuf> {
     let output = crate::programs::target(root).join("klamm-dev.tar");
     built(root, &Args { profile: DEV.into(), output: Some(output), ..Args::default() })
-}
-
-/// The same of the example's.
-pub(crate) fn build_example(root: &Path) -> Result<PathBuf> {
-    built(root, &Args { example: true, ..Args::default() })
 }
 
 fn built(root: &Path, args: &Args) -> Result<PathBuf> {
@@ -82,22 +82,16 @@ impl Args {
 }
 
 pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
-    let target = match args.arch.as_str() {
-        "amd64" => "x86_64-unknown-linux-gnu",
-        "arm64" => "aarch64-unknown-linux-gnu",
-        other => bail!("no binary is built for {other}"),
+    let binary = match (&args.binary, args.profile.as_str()) {
+        (Some(binary), _) => binary.clone(),
+        (None, _) if args.example => build_go(root, &args.arch)?,
+        (None, DEV) => build_to_test(root, &args.arch)?,
+        (None, profile) => build(root, &args.arch, profile)?,
     };
-    let (binary, libraries) = match (args.example, args.profile.as_str()) {
-        (true, _) => (build_go(root, &args.arch)?, Vec::new()),
-        (false, DEV) => build_to_test(root, &args.arch)?,
-        (false, profile) => (build(root, target, profile)?, Vec::new()),
-    };
-    let size = fs::metadata(&binary)?.len();
+    let size = fs::metadata(&binary).with_context(|| binary.display().to_string())?.len();
     let output = args.output(root);
     let name = args.name.clone().unwrap_or_else(|| format!("{}:0.1.0", args.program()));
-    let program = format!("usr/bin/{}", args.program());
-    let files = files(&program, &binary, &libraries)?;
-    let archive = archive(&name, &args.arch, &program, &files)?;
+    let archive = package(&name, &args.arch, args.program(), &binary)?;
     fs::write(&output, &archive).with_context(|| output.display().to_string())?;
     let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     println!(
@@ -111,8 +105,41 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     Ok(())
 }
 
+/// The image archive of a binary.
+pub(crate) fn package(name: &str, arch: &str, program: &str, binary: &Path) -> Result<Vec<u8>> {
+    let mut header = [0; 20];
+    fs::File::open(binary)
+        .and_then(|mut file| std::io::Read::read_exact(&mut file, &mut header))
+        .with_context(|| binary.display().to_string())?;
+    let elf_machine = if arch == "arm64" { 183 } else { 62 };
+    ensure!(
+        header.starts_with(b"\x7fELF") && header[18] == elf_machine,
+        "{} is not a Linux binary for {arch}",
+        binary.display()
+    );
+    // It lists nothing for a static binary.
+    let listed =
+        std::process::Command::new("ldd").arg(binary).output().context("cannot run ldd")?;
+    let program = format!("usr/bin/{program}");
+    archive(
+        name,
+        arch,
+        &program,
+        &files(&program, binary, &libraries(&String::from_utf8(listed.stdout)?))?,
+    )
+}
+
+/// Rust's name of the Linux target for an architecture.
+pub(crate) fn target(arch: &str) -> &'static str {
+    if arch == "arm64" { "aarch64-unknown-linux-gnu" } else { "x86_64-unknown-linux-gnu" }
+}
+
 /// A static binary: an image FROM scratch has no libraries.
-fn build(root: &Path, target: &str, profile: &str) -> Result<PathBuf> {
+pub(crate) fn build(root: &Path, arch: &str, profile: &str) -> Result<PathBuf> {
+    if !cfg!(target_os = "linux") {
+        bail!("this needs Linux; hint: run `docker build -f Containerfile .` or scripts/demo.sh");
+    }
+    let target = target(arch);
     let flags = "-C target-feature=+crt-static";
     let mut cargo = std::process::Command::new("cargo");
     cargo
@@ -130,8 +157,8 @@ fn build(root: &Path, target: &str, profile: &str) -> Result<PathBuf> {
     Ok(binary)
 }
 
-/// The binary that tests use, without what only a debugger reads, and the libraries that it loads.
-fn build_to_test(root: &Path, arch: &str) -> Result<(PathBuf, Vec<PathBuf>)> {
+/// The binary that tests use, without what only a debugger reads.
+fn build_to_test(root: &Path, arch: &str) -> Result<PathBuf> {
     let is_ours =
         matches!((arch, std::env::consts::ARCH), ("amd64", "x86_64") | ("arm64", "aarch64"));
     ensure!(is_ours, "with --profile {DEV} the image is for this machine, and not for {arch}");
@@ -141,9 +168,7 @@ fn build_to_test(root: &Path, arch: &str) -> Result<(PathBuf, Vec<PathBuf>)> {
     let text = |path: &Path| path.to_str().map(str::to_owned).context("the path is not text");
     let strip = ["--strip-debug", "-o", &text(&binary)?, &text(&built)?];
     crate::suite::command(root, "strip", &strip)?;
-    let told = std::process::Command::new("ldd").arg(&binary).output().context("cannot run ldd")?;
-    ensure!(told.status.success(), "ldd {}: {}", binary.display(), told.status);
-    Ok((binary, libraries(&String::from_utf8(told.stdout)?)))
+    Ok(binary)
 }
 
 /// The files among what `ldd` tells, as `libm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x…)`.
@@ -274,13 +299,20 @@ fn layer(files: &BTreeMap<String, (u32, Vec<u8>)>) -> Result<Vec<u8>> {
         append_folder(&mut tar, &folder, 0o755)?;
     }
     append_folder(&mut tar, "tmp/", 0o1777)?;
+    // A new Docker volume inherits the permissions of its mount point.
+    append_folder(&mut tar, "data/", 0o1777)?;
     for (path, (mode, bytes)) in files {
         append(&mut tar, path, *mode, bytes)?;
     }
     Ok(tar.into_inner()?)
 }
 
-fn append(tar: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32, bytes: &[u8]) -> Result<()> {
+pub(crate) fn append(
+    tar: &mut tar::Builder<Vec<u8>>,
+    path: &str,
+    mode: u32,
+    bytes: &[u8],
+) -> Result<()> {
     let mut header = tar::Header::new_gnu();
     header.set_mode(mode);
     header.set_size(bytes.len() as u64);
@@ -295,7 +327,7 @@ fn append_folder(tar: &mut tar::Builder<Vec<u8>>, path: &str, mode: u32) -> Resu
     Ok(tar.append_data(&mut header, path, std::io::empty())?)
 }
 
-fn digest(bytes: &[u8]) -> String {
+pub(crate) fn digest(bytes: &[u8]) -> String {
     let mut text = String::new();
     for byte in Sha256::digest(bytes) {
         text.push_str(&format!("{byte:02x}"));

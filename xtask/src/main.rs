@@ -14,6 +14,7 @@ mod clients;
 mod codegen;
 #[cfg(test)]
 mod dashboards;
+mod dist;
 mod e2e;
 mod frames;
 mod image;
@@ -55,6 +56,7 @@ enum Command {
     /// Run all dashboard and alert queries against a Prometheus that scrapes three brokers under
     /// load, and render the dashboards.
     Dashboards(Passed),
+    Dist(dist::Args),
     /// Run the end-to-end tests on Kubernetes: the `e2e/kube` testbed or the current kubectl
     /// context.
     E2e(Passed),
@@ -119,6 +121,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Clients(args) => clients::run(root, &args),
         Command::Compaction(passed) => programs::measure(root, "compaction", &passed),
         Command::Dashboards(passed) => programs::harm(root, "dashboards", &passed),
+        Command::Dist(args) => dist::run(root, &args),
         Command::E2e(passed) => e2e::run(root, passed),
         Command::ExactlyOnce(passed) => programs::harm(root, "exactly-once", &passed),
         Command::Failover(passed) => programs::harm(root, "failover", &passed),

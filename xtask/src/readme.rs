@@ -1,7 +1,7 @@
 //! `cargo xtask readme`: does what README says, in a fresh clone, and believes only what comes out.
 //!
 //! On a laptop: the first block starts the system and goes on running; each later `sh` block of the same section is run
-//! beside it. On Kubernetes: the blocks one after the other, on the testbed of `e2e/kube`, to which the images are loaded.
+//! beside it. On Kubernetes: the blocks one after the other, on the testbed of `e2e/kube`.
 //! Each succeeds if every order arrived in all three groups.
 
 use std::io::BufRead as _;
@@ -67,26 +67,25 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         seen.push_str(&said(shell(&clone, block))?);
     }
     system.interrupt()?;
-    every_order_arrived(&seen, 1)
+    every_order_arrived(&seen)
 }
 
-/// On the testbed, from where names of the cluster are known: what a laptop with kind has is a kubectl that reaches it, Helm,
-/// the images on the nodes, and the plugin.
+/// On the testbed, from where names of the cluster are known: what a laptop with kind has is a kubectl that reaches it,
+/// and the plugin.
 fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> Result<()> {
     let blocks = shell_blocks(readme, KUBERNETES);
     let testbed = clone.join("e2e/kube/testbed");
     let testbed = testbed.to_str().context("the path is text")?;
     let ask = |arguments: &[&str]| crate::suite::command(clone, testbed, arguments);
-    let images = [image, crate::image::build_example(clone)?];
+    let image = std::path::absolute(image)?;
+    // The testbed has no external network.
+    crate::suite::command(&clone.join("examples/orders-go"), "go", &["mod", "download"])?;
     let plugins = clone.join("target/plugins");
     std::fs::create_dir_all(&plugins)?;
     std::os::unix::fs::symlink(plugin, plugins.join("kubectl-klamm"))?;
     ask(&["build"])?;
     ask(&["up"])?;
     let tried = || -> Result<String> {
-        for image in &images {
-            ask(&["load", image.to_str().context("the path is text")?])?;
-        }
         let (mut seen, mut forward) = (String::new(), None);
         for block in &blocks {
             println!("$ {block}");
@@ -96,6 +95,7 @@ fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> R
             let script = format!("export PATH={}:$PATH\n{exec}{block}", plugins.display());
             let mut command = Command::new(testbed);
             command.args(["enter", "bash", "-ec", &script]).current_dir(clone).stdin(Stdio::null());
+            command.env("DEMO_IMAGE", &image);
             match goes_on {
                 true => forward = Some(Running::until_it_speaks(command)?),
                 false => seen.push_str(&said(command)?),
@@ -106,7 +106,7 @@ fn on_kubernetes(clone: &Path, readme: &str, image: PathBuf, plugin: &Path) -> R
     };
     let seen = tried();
     ask(&["down"])?;
-    every_order_arrived(&seen?, 2)
+    every_order_arrived(&seen?)
 }
 
 /// What a block says, which is shown as well.
@@ -118,13 +118,13 @@ fn said(mut block: Command) -> Result<String> {
     Ok(text.into_owned())
 }
 
-/// Each group was told to have seen all orders, so many times.
-fn every_order_arrived(seen: &str, times: usize) -> Result<()> {
+/// Each group was told to have seen all orders.
+fn every_order_arrived(seen: &str) -> Result<()> {
     for group in GROUPS {
         let told =
             seen.lines().filter(|line| line.contains(group) && line.contains("saw 1000 orders"));
         let count = told.count();
-        ensure!(count == times, "{group} saw all orders {count} times, and not {times}");
+        ensure!(count == 1, "{group} saw all orders {count} times,  not once");
     }
     println!("README: every order arrived in three groups");
     Ok(())

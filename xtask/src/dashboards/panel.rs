@@ -201,14 +201,21 @@ impl Panel {
             Shape::Tile => json!({
                 "colorMode": "background",
                 "graphMode": "none",
+                "justifyMode": "auto",
+                "orientation": "auto",
+                "textMode": "auto",
+                "wideLayout": true,
+                "showPercentChange": false,
+                "percentChangeColorMode": "standard",
                 "reduceOptions": { "calcs": ["lastNotNull"], "fields": "", "values": false },
             }),
             Shape::Lines => json!({
-                "legend": { "displayMode": "list", "placement": "bottom", "showLegend": true },
+                "legend": { "displayMode": "list", "placement": "bottom", "showLegend": true, "calcs": [] },
                 "tooltip": { "mode": "multi", "sort": "desc" },
             }),
             Shape::Table => json!({
                 "showHeader": true,
+                "frameIndex": 0,
                 "sortBy": [{ "displayName": self.queries[0].0, "desc": true }],
             }),
         }
@@ -225,6 +232,7 @@ impl Dashboard {
             "tags": ["klamm"],
             "schemaVersion": 41,
             "editable": true,
+            "annotations": { "list": [] },
             "graphTooltip": 1,
             "refresh": "30s",
             "time": { "from": "now-1h", "to": "now" },
@@ -234,6 +242,10 @@ impl Dashboard {
                 "tags": ["klamm"],
                 "includeVars": true,
                 "keepTime": true,
+                "asDropdown": false,
+                "targetBlank": false,
+                "icon": "dashboard",
+                "tooltip": "",
             }],
             "templating": { "list": self.choices() },
         });

@@ -1,0 +1,58 @@
+# Publishes a release when a tag such as v0.2.0 is pushed. A manual run builds and tests it without publishing.
+name: release
+on:
+  push: { tags: ["v*"] }
+  workflow_dispatch:
+permissions: { contents: read }
+jobs:
+  dist:
+    strategy:
+      matrix: { os: [ubuntu-24.04, ubuntu-24.04-arm] }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag is the version
+        if: github.ref_type == 'tag'
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: cargo xtask dist --repository "ghcr.io/${GITHUB_REPOSITORY,,}" --output dist
+      - uses: actions/upload-artifact@v4
+        with: { name: "${{ matrix.os }}", path: dist }
+  quick-start:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: helm/kind-action@v1
+        with: { version: v0.30.0 }
+      - run: scripts/demo.sh
+  publish:
+    if: github.ref_type == 'tag'
+    needs: [dist, quick-start]
+    runs-on: ubuntu-24.04
+    permissions: { contents: write, packages: write }
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { path: parts }
+      - name: Merge the architectures
+        run: |
+          mkdir dist
+          for part in parts/*; do cp "$part"/* dist; done
+          sort --unique parts/*/SHA256SUMS > dist/SHA256SUMS
+          (cd dist && sha256sum --check SHA256SUMS)
+      - name: Push the image and the charts
+        run: |
+          repository=ghcr.io/${GITHUB_REPOSITORY,,}
+          image=$repository:${GITHUB_REF_NAME#v}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          for arch in amd64 arm64; do
+            docker load --input dist/*-"$arch".image.tar.gz
+            docker tag "$image" "$image-$arch"
+            docker push "$image-$arch"
+          done
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          for chart in dist/*.tgz; do helm push "$chart" "oci://$repository/charts"; done
+      - run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes

@@ -1,0 +1,28 @@
+# Health checks for Argo CD, as a patch of its configuration:
+#
+#   kubectl --namespace argocd patch configmap argocd-cm --patch-file manifests/argocd-health.yaml
+data:
+  resource.customizations.health.klamm.io_Cluster: &health |
+    local conditions = {}
+    for _, condition in ipairs(obj.status and obj.status.conditions or {}) do
+      conditions[condition.type] = condition
+    end
+    local function holds(name)
+      return conditions[name] ~= nil and conditions[name].status == "True"
+    end
+    local ready = conditions.Ready
+    if ready == nil or obj.status.observedGeneration ~= obj.metadata.generation then
+      return { status = "Progressing", message = "Waiting for the operator" }
+    end
+    local status = "Progressing"
+    if holds("Stalled") or ready.reason == "BrokerDown" then
+      status = "Degraded"
+    elseif ready.reason == "Paused" or ready.reason == "Hibernated" or ready.reason == "Fenced" then
+      status = "Suspended"
+    elseif holds("Ready") and not holds("Reconciling") then
+      status = "Healthy"
+    end
+    return { status = status, message = ready.reason .. ": " .. (ready.message or "") }
+  resource.customizations.health.klamm.io_Topic: *health
+  resource.customizations.health.klamm.io_ConsumerGroup: *health
+  resource.customizations.health.klamm.io_User: *health
