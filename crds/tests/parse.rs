@@ -207,9 +207,9 @@ fn kinds_and_versions_are_known_or_explained() {
         &expect![[r#"orders.yaml:2:1: kind: unknown kind: "Topik"; hint: did you mean Topic?"#]],
     );
     check(
-        "apiVersion: klamm.io/v1alpha1\nkind: User\n",
+        "apiVersion: klamm.io/v1alpha1\nkind: Bridge\n",
         &expect![[
-            r#"orders.yaml:2:1: kind: unknown kind: "User"; hint: one of Cluster, Topic, ConsumerGroup, User"#
+            r#"orders.yaml:2:1: kind: unknown kind: "Bridge"; hint: one of Cluster, Topic, ConsumerGroup, User"#
         ]],
     );
     check(

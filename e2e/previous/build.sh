@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The version before this one: its image `klamm:previous` and its charts, in the present folder.
 set -euo pipefail
-repository=$1
+repository=$(git -C "$1" rev-parse --show-toplevel)
 mkdir source
 git -C "$repository" archive "$(cat commit)" | tar --extract --directory source
 ln -s source/charts charts

@@ -131,7 +131,6 @@ spec:
                 maxLength: 24
                 maximum: 999999999999999
                 minimum: 0
-                nullable: true
                 pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                 x-kubernetes-int-or-string: true
               minInSyncReplicas:
@@ -166,7 +165,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   time:
@@ -195,7 +193,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   localTime:

@@ -133,7 +133,6 @@ spec:
                 maxLength: 24
                 maximum: 999999999999999
                 minimum: 0
-                nullable: true
                 pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                 x-kubernetes-int-or-string: true
               minInSyncReplicas:
@@ -168,7 +167,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   time:
@@ -197,7 +195,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   localTime:

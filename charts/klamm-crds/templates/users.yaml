@@ -232,7 +232,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   producerByteRate:
@@ -240,7 +239,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   requestPercentage:

@@ -302,7 +302,6 @@ spec:
                               maxLength: 24
                               maximum: 999999999999999
                               minimum: 0
-                              nullable: true
                               pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                               x-kubernetes-int-or-string: true
                             producerByteRate:
@@ -310,7 +309,6 @@ spec:
                               maxLength: 24
                               maximum: 999999999999999
                               minimum: 0
-                              nullable: true
                               pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                               x-kubernetes-int-or-string: true
                             requestPercentage:
@@ -778,7 +776,6 @@ spec:
                           maxLength: 24
                           maximum: 999999999999999
                           minimum: 0
-                          nullable: true
                           pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                           x-kubernetes-int-or-string: true
                         storageClassName:
@@ -1886,7 +1883,6 @@ spec:
                 maxLength: 24
                 maximum: 999999999999999
                 minimum: 0
-                nullable: true
                 pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                 x-kubernetes-int-or-string: true
               minInSyncReplicas:
@@ -1921,7 +1917,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   time:
@@ -1950,7 +1945,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   localTime:
@@ -2863,7 +2857,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   producerByteRate:
@@ -2871,7 +2864,6 @@ spec:
                     maxLength: 24
                     maximum: 999999999999999
                     minimum: 0
-                    nullable: true
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|Ei|k|M|G|T|P|E)?$
                     x-kubernetes-int-or-string: true
                   requestPercentage:

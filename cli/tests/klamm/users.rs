@@ -30,7 +30,7 @@ fn run_as(up: &Up, file: &str, command: &str) -> Said {
 
 fn lifecycle(type_: &str, secret_key: &str) {
     let (producer, consumer) = ("producer: {topics: [orders]}", "consumer: {topics: ['ord*']}");
-    let up = Up::with(&(cluster(type_) + &user(&format!("type: {type_}"), producer)));
+    let up = Up::with_brokers(6, &(cluster(type_) + &user(&format!("type: {type_}"), producer)));
     up.wait_for("User default/app InSync");
     let dir = up.dir.path().join(SECRET);
     let keep_settings = |name: &str| {

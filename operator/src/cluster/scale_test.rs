@@ -267,7 +267,9 @@ fn who_comes_back_without_its_vote_gets_it_again_before_anybody_is_restarted() {
     let running = seen.running.as_mut().expect("they run");
     (running.is_as_wanted, running.nodes[0].is_outdated) = (true, true);
     let steps = plan(&cluster, &seen, NOW).steps;
-    let [Step::GiveVotes(nodes), Step::TakeLease(0), Step::Restart(_)] = steps.as_slice() else {
+    let [Step::GiveVotes(nodes), Step::CheckReplacement(_), Step::TakeLease(0), Step::Restart(_)] =
+        steps.as_slice()
+    else {
         panic!("{steps:?}");
     };
     assert_eq!(nodes, &BTreeSet::from([1, 2]));

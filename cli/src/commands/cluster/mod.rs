@@ -1,6 +1,7 @@
 //! `klamm cluster`: brokers, and what operating them takes.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Subcommand;
 
@@ -15,6 +16,8 @@ mod lease;
 mod recover;
 mod show;
 mod validate_config;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Inspect, drain, balance and upgrade brokers.
 #[derive(Debug, clap::Args)]
@@ -110,6 +113,28 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Stop(args) => local(args, Action::Stop, "stopped"),
         ClusterCommand::Start(args) => local(args, Action::Start, "started"),
     }
+}
+
+/// A client for private requests. A client listener closes the connection on those, which looks like a restarting broker
+/// and would be retried until the timeout. A broker that keeps answering public requests in between is not restarting.
+async fn internal_admin(connect: &crate::options::Connect) -> Result<client::Admin, Failure> {
+    let options = client::ClusterOptions {
+        retry_for: Duration::ZERO,
+        request_timeout: PROBE_TIMEOUT,
+        ..session::options(connect)?
+    };
+    let probe = client::Admin::new(client::Cluster::new(session::world(), options));
+    let refusal = async || {
+        probe.topics(Some(&[])).await.ok()?;
+        let error = probe.describe_brokers().await.err()?;
+        matches!(error, client::Error::Disconnected { is_private: true, .. }).then_some(error)
+    };
+    if refusal().await.is_some()
+        && let Some(error) = refusal().await
+    {
+        return Err(error.into());
+    }
+    session::admin(connect)
 }
 
 fn local(args: &LocalArgs, action: Action, done: &str) -> Result<(), Failure> {

@@ -200,7 +200,7 @@ impl BrokerRow {
 
 pub(super) fn brokers(args: &BrokersArgs) -> Result<(), Failure> {
     session::run(async {
-        let brokers = session::admin(&args.connect)?.describe_brokers().await?;
+        let brokers = super::internal_admin(&args.connect).await?.describe_brokers().await?;
         let rows: Vec<BrokerRow> = brokers.into_iter().map(BrokerRow::from).collect();
         if args.output == Format::Json {
             return output::json(&rows);

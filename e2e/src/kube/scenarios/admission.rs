@@ -97,6 +97,9 @@ fn ordinary_yaml(stage: &mut Stage<'_>) -> Result<()> {
     stage.until_ready(TOPIC, "beat", "True", TIMEOUT)?;
     ensure!(!has_retention()? && stage.condition(TOPIC, "beat", "ConfigLeftover")?.is_empty());
 
+    // Retrying until this timeout would exceed the scenario's limit.
+    let refused = klamm(stage, &["cluster", "brokers", "--timeout", "4m"]);
+    ensure!(refused.is_err_and(|it| it.to_string().contains("`kubectl klamm`")));
     for line in stage.kubectl(&["logs", "demo-0"])?.lines() {
         ensure!(serde_json::from_str::<Value>(line).is_ok() && !line.contains("Some("), "{line}");
     }
@@ -110,6 +113,7 @@ fn refused_pods(stage: &mut Stage<'_>) -> Result<()> {
     stalled("class", "\"gp3\" not found")?;
     stalled("demo", "serviceaccount \"absent\" not found")?;
     stage.kubectl(&["delete", CLUSTER, "class"])?;
+    until("its pod is gone", TIMEOUT, || Ok(stage.pods("class")?.is_empty().then_some(())))?;
     stage.kubectl(&["create", "quota", "q", "--hard=limits.cpu=8,limits.memory=1Gi,pods=1"])?;
     stage.patch(CLUSTER, "demo", &json!({ "template": null }))?;
     stalled("demo", "must specify limits.cpu")?;

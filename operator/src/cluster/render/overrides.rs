@@ -16,6 +16,10 @@ pub(super) fn apply(pod: &mut Value, template: &Template) {
     if let Some(account) = &template.service_account_name {
         pod["serviceAccountName"] = json!(account);
     }
+    // The API server copies the name to this deprecated field. Unless the operator owns both, a removed name comes back.
+    if let Some(account) = pod.get("serviceAccountName").cloned() {
+        pod["serviceAccount"] = account;
+    }
     if let Some(context) = &template.security_context {
         merge(&mut pod["securityContext"], context.clone());
     }

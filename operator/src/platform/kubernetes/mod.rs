@@ -38,7 +38,6 @@ use crate::now::Now;
 use crate::reconcile::Next;
 use crate::security::SecurityPlatform;
 
-mod admission;
 mod cache;
 mod check;
 mod diagnosis;

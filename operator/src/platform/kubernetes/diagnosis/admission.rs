@@ -4,13 +4,13 @@ use crds::Cluster;
 use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use super::cache::Watched;
-use super::subset::millis;
-use super::{Kubernetes, PlatformError, RunningNode, pod_of, watch};
+use crate::platform::kubernetes::cache::Watched;
+use crate::platform::kubernetes::subset::millis;
+use crate::platform::kubernetes::{Kubernetes, PlatformError, RunningNode, pod_of, watch};
 
 impl Kubernetes {
     /// Why the replacement of a node's pod would be rejected, if so.
-    pub(super) async fn dry_run_pod(
+    pub(crate) async fn dry_run_pod(
         &self,
         cluster: &Cluster,
         node: &RunningNode,

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use super::{BrokerFailure, Kubernetes, Running, RunningNode, pod_of};
 use crate::platform::Platform as _;
 
+mod admission;
+
 /// How long a pod may be absent before Events are read, and how often they are read again.
 const INTERVAL: Duration = Duration::from_secs(3);
 
