@@ -149,7 +149,8 @@ fn clients_need_credentials(stage: &Stage<'_>, image: &str) -> Result<()> {
         );
         stage.kubectl(&line.split(' ').collect::<Vec<_>>())
     };
-    let (read, delete) = (format!("consume {TOPIC} --count 1"), format!("topic delete {TOPIC}"));
+    let read = format!("consume {TOPIC} --count 1 --exit-at-end");
+    let delete = format!("topic delete {TOPIC}");
     run("app", "librdkafka.properties", 9093, &read)?;
     ensure!(run("app", "client.properties", 9090, &read).is_err(), "a User reached port 9090");
     let describe = || klamm_inside(stage, &["topic", "describe", TOPIC, "-o", "json"]);
