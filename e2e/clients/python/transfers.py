@@ -6,6 +6,7 @@ Arguments: BOOTSTRAP LEDGER TRANSACTIONAL_ID.
 import os
 import random
 import sys
+import threading
 import time
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
@@ -18,6 +19,22 @@ def position(message: Message, delta: int) -> TopicPartition:
     return TopicPartition("transfers", partition, offset + delta)
 
 
+def restart() -> None:
+    """Replaces this process with a new instance."""
+    print("restarting: sending offsets hangs", file=sys.stderr, flush=True)
+    os.execv(sys.executable, [sys.executable, *sys.argv])
+
+
+def send_offsets(producer: Producer, consumer: Consumer, offsets: list[TopicPartition]) -> None:
+    """Works around the hang in librdkafka that docs/transactions.md describes."""
+    watchdog = threading.Timer(20, restart)
+    watchdog.start()
+    try:
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+    finally:
+        watchdog.cancel()
+
+
 def apply(producer: Producer, consumer: Consumer, ledger: str, batch: list[Message]) -> bool:
     """Runs one transaction, and returns whether it committed."""
     producer.begin_transaction()
@@ -27,19 +44,13 @@ def apply(producer: Producer, consumer: Consumer, ledger: str, batch: list[Messa
             producer.produce(ledger, f"{number},{payer},-{cents}", payer)
             producer.produce(ledger, f"{number},{payee},{cents}", payee)
         offsets = {message.partition(): position(message, 1) for message in batch}
-        group = consumer.consumer_group_metadata()
-        producer.send_offsets_to_transaction(list(offsets.values()), group, 10)
+        send_offsets(producer, consumer, list(offsets.values()))
         # Most kills should hit an open transaction, and some transactions abort on purpose.
         time.sleep(0.3)
         if random.random() > 0.1:
             producer.commit_transaction()
             return True
     except KafkaException as error:
-        if error.args[0].retriable():
-            # librdkafka can keep waiting for a group coordinator whose broker handle it has
-            # removed, without sending a request. See docs/transactions.md.
-            print("restarting:", error, file=sys.stderr, flush=True)
-            os.execv(sys.executable, [sys.executable, *sys.argv])
         print("aborting:", error, file=sys.stderr)
     producer.abort_transaction()
     return False
