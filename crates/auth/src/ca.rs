@@ -147,4 +147,24 @@ mod tests {
         }
         assert!(Certificate::parse_pem(format!("{pem}{}", &pem[..100]).as_bytes()).is_err());
     }
+
+    #[test]
+    fn a_ca_from_elsewhere_can_issue_with_its_own_key() {
+        let validity = Validity { not_before_ms: 0, not_after_ms: 1000 };
+        let mut params = ca_params("corp", validity).unwrap();
+        params
+            .distinguished_name
+            .push(DnType::CountryName, DnValue::PrintableString("AT".try_into().unwrap()));
+        let key = KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
+        let ca = Identity {
+            certificate: params.self_signed(&key).unwrap().pem(),
+            key: key.serialize_pem(),
+        };
+        let issued = issue(&ca, "broker", &["*.demo.svc".into()], validity).unwrap();
+        assert_eq!(
+            Certificate::parse_pem(issued.certificate.as_bytes()).unwrap()[0].issuer,
+            "C=AT,CN=corp"
+        );
+        assert!(issue(&Identity { key: issued.key, ..ca }, "broker", &[], validity).is_err());
+    }
 }

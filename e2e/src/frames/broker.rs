@@ -46,7 +46,7 @@ impl Broker {
         let mut command = Command::new(klamm_binary()?);
         without_our_settings(&mut command);
         // A line for every connection that ends would be all that the log says.
-        command.env("KLAMM_LOG", "warn").env("RUST_BACKTRACE", "0").arg("broker");
+        command.env("KLAMM_LOG", "warn,audit=info").env("RUST_BACKTRACE", "0").arg("broker");
         let address = |port: u16| format!("127.0.0.1:{port}");
         let own = [
             format!("log.dirs={}", folder.path().join("data").display()),

@@ -244,5 +244,10 @@ fn every_api_is_authorized_as_in_kafka() -> Result<()> {
     let log = klamm.log()?;
     assert!(log.contains(r#"audit="denied" principal="User:none" address=127.0.0.1"#));
     assert!(log.contains(r#"audit="login""#) && !log.contains(PASSWORD));
+    assert!(
+        log.contains(
+            r#"principal="User:all" address=127.0.0.1 api="DeleteTopics" change="scratch""#
+        )
+    );
     control.kill()
 }

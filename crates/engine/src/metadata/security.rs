@@ -231,3 +231,75 @@ fn require(condition: bool, problem: &'static str) -> Result<(), SecurityError> 
 fn check_limit(count: usize, limit: usize, what: &'static str) -> Result<(), SecurityError> {
     if count <= limit { Ok(()) } else { Err(SecurityError::Limit(limit, what)) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::{Image, METADATA_VERSION};
+
+    fn at_level<T>(level: i16, decide: impl FnOnce(&Controller<'_>) -> T) -> T {
+        let image =
+            Image::from_records(&[Record::Feature { name: METADATA_VERSION.into(), level }]);
+        decide(&Controller {
+            image: &image,
+            settings: &config::Settings::resolve(BTreeMap::new()).unwrap(),
+        })
+    }
+
+    fn acl(texts: [&str; 3]) -> Option<Acl> {
+        Acl::from_parts([2, 3, 3, 3], texts)
+    }
+
+    fn quota(kind: &str, key: &str, value: f64) -> Vec<QuotaChange> {
+        vec![(Entity::parse([(kind, None)]), vec![(key.to_owned(), Some(value))])]
+    }
+
+    #[test]
+    fn records_need_level_4_and_survive_a_snapshot() {
+        let decide = |it: &Controller<'_>| {
+            let credential = Credential {
+                salt: vec![1],
+                iterations: 4096,
+                stored_key: vec![2],
+                server_key: vec![3],
+            };
+            [
+                it.create_acls(vec![acl(["t", "User:a", "::1"])]).records,
+                it.alter_credentials(vec![(("a".into(), 1), Ok(Some(credential)))]).records,
+                it.alter_quotas(quota("user", "request_percentage", 0.5), false).records,
+            ]
+            .concat()
+        };
+        assert_eq!(at_level(3, decide), []);
+        let records = at_level(4, decide);
+        assert_eq!((records.len(), &Image::from_records(&records).to_records()), (3, &records));
+        for record in records {
+            let mut bytes = Vec::new();
+            record.encode(&mut bytes);
+            assert_eq!(Record::decode(&bytes), Ok(record));
+            assert!((0..bytes.len()).all(|length| Record::decode(&bytes[..length]).is_err()));
+        }
+    }
+
+    #[test]
+    fn invalid_changes_are_refused() {
+        at_level(4, |it| {
+            for decision in [
+                it.create_acls(vec![
+                    None,
+                    acl(["", "User:a", "*"]),
+                    acl(["t", "a", "*"]),
+                    acl(["t", "User:a", "10.0.0.0/33"]),
+                ]),
+                it.create_acls(vec![acl(["t", "User:a", "*"]); CHANGES_MAX + 1]),
+                it.alter_credentials(vec![(("unknown".into(), 1), Ok(None))]),
+                it.alter_quotas(quota("user", "producer_byte_rate", 0.0), false),
+                it.alter_quotas(quota("user", "request_percentage", f64::NAN), false),
+                it.alter_quotas(quota("ip", "producer_byte_rate", 1.0), false),
+                it.alter_quotas(quota("group", "producer_byte_rate", 1.0), false),
+            ] {
+                assert!(decision.records.is_empty() && decision.reply.iter().all(Result::is_err));
+            }
+        });
+    }
+}
