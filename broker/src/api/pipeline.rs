@@ -99,6 +99,7 @@ fn check_version(call: &RequestContext) -> Result<(), Reply> {
 
 fn authenticate(call: &RequestContext) -> Result<(), Reply> {
     let session = &call.context.session;
+    session.is_altering_credentials.set(call.key == ApiKey::AlterUserScramCredentials);
     let is_login_step = match call.key {
         ApiKey::SaslAuthenticate => !matches!(*session.sasl.borrow(), crate::security::Sasl::Idle),
         key => LOGIN.contains(&key),

@@ -69,6 +69,8 @@ pub(crate) struct Session {
     pub(crate) listener: Arc<Listener>,
     pub(crate) address: SocketAddr,
     pub(crate) sasl: RefCell<Sasl>,
+    /// Whether the latest request changes credentials, possibly the client's own.
+    pub(crate) is_altering_credentials: Cell<bool>,
     /// `None` before the login, and after a failed re-authentication.
     pub(super) identity: RefCell<Option<Identity>>,
     /// When the client must have re-authenticated.
@@ -87,6 +89,7 @@ impl Session {
             sasl,
             identity: RefCell::default(),
             expires_at: Cell::default(),
+            is_altering_credentials: Cell::new(false),
             credential: RefCell::default(),
         }
     }
@@ -97,6 +100,11 @@ impl Session {
 
     pub(crate) fn is_logged_in(&self) -> bool {
         self.identity.borrow().is_some()
+    }
+
+    /// Rejects further requests.
+    pub(crate) fn expire(&self) {
+        self.expires_at.set(Some(Duration::ZERO));
     }
 
     pub(crate) fn has_expired(&self, now: Duration) -> bool {

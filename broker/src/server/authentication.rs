@@ -25,6 +25,8 @@ use crate::security::{ANONYMOUS, Migration, Sasl, Session};
 /// The total size of the requests before a login, and the size of a SASL request after it.
 pub(super) const LOGIN_BYTES_MAX: usize = 64 << 10;
 const LOGIN_REQUESTS_MAX: usize = 16;
+/// A client that changes its own credential gets this long to receive the response.
+const RESPONSE_GRACE: Duration = Duration::from_secs(2);
 /// In the `connect` stage, plaintext connections are closed at this age, so that peers reconnect with TLS.
 const PLAINTEXT_AGE_MAX: Duration = Duration::from_secs(5);
 /// The longest wait for a certificate to expire, since the wall clock may jump.
@@ -175,6 +177,10 @@ pub(super) async fn revocation(node: &Node, session: &Session, mut transport: Tr
     let reason = loop {
         let stage = *changes.borrow_and_update();
         if session.is_revoked(node.state().image.security()) {
+            if session.is_altering_credentials.get() {
+                session.expire();
+                clock.sleep(RESPONSE_GRACE).await;
+            }
             break "its credential was changed or deleted".to_owned();
         }
         let next_check = match (&mut transport, stage) {

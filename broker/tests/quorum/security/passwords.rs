@@ -144,3 +144,19 @@ fn brokers_form_a_quorum_over_sasl_only_as_super_users() {
         cluster.settle().await;
     });
 }
+
+#[test]
+fn a_user_who_deletes_its_own_credential_gets_the_response_and_nothing_more() {
+    use wire::alter_user_scram_credentials::request::ScramCredentialDeletion;
+    run_with(507, &SASL[..3], async |cluster| {
+        let connection = app(cluster, cluster.settle().await).await;
+        let deletions = vec![ScramCredentialDeletion {
+            name: "app".into(),
+            mechanism: 1,
+            ..Default::default()
+        }];
+        let request = wire::AlterUserScramCredentialsRequest { deletions, ..Default::default() };
+        assert_eq!(connection.ask(&request, TIMEOUT).await.unwrap().results[0].error_code, 0);
+        assert_eq!(visible(&connection).await, None);
+    });
+}
