@@ -74,10 +74,18 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), Failure> {
 pub(crate) fn tell(facts: &Facts, format: Format, ignore: &[String]) -> Result<(), Failure> {
     let mut found = findings(facts);
     found.retain(|finding| !ignore.iter().any(|name| name == finding.name));
+    // An open listener may be intended, and scripts rely on a healthy cluster exiting with 0.
+    let (notes, found): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|it| it.name == "listener-unauthenticated");
     match format {
-        Format::Json => output::json(&json!({ "findings": found, "unknown": facts.unknown }))?,
+        Format::Json => {
+            output::json(&json!({ "findings": found, "notes": notes, "unknown": facts.unknown }))?
+        }
         Format::Text => {
             output::line(told(facts, &found).trim_end())?;
+            for note in &notes {
+                output::note(format_args!("{}; {}", note.problem, note.remedy));
+            }
             facts.unknown.iter().for_each(|it| output::note(format_args!("could not check {it}")));
         }
     }
@@ -131,5 +139,13 @@ mod tests {
         assert_eq!(in_words(&facts), "no problems found\n");
         facts.lack("consumer groups", &"timed out");
         assert!(in_words(&facts).starts_with("incomplete: 1 check "));
+    }
+
+    #[test]
+    fn an_open_listener_does_not_change_the_exit_code() {
+        let mut facts = Facts::default();
+        facts.brokers.entry(1).or_default().unauthenticated_listeners.extend(["CLIENT".to_owned()]);
+        assert!(in_words(&facts).contains("without authentication"));
+        assert!(tell(&facts, Format::Text, &[]).is_ok());
     }
 }
