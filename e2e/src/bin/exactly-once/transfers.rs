@@ -36,7 +36,9 @@ pub(crate) fn run(duration: Duration) -> Result<()> {
         }
     }
     let mut input: Process =
-        Process::start("input", &mut cluster.command("produce transfers")?, |_| None)?;
+        Process::start("input", &mut cluster.command("produce transfers --timeout 180s")?, |_| {
+            None
+        })?;
 
     let (started, mut expected, mut down) = (Instant::now(), Vec::new(), Vec::new());
     let (mut broker_kills, mut client_kills) = (0, 0);
