@@ -18,6 +18,7 @@ const TOPIC: &str = "ledger";
 const PARTITIONS: i32 = 6;
 const PRODUCERS: [i32; 2] = [1, 32];
 const IDS: i32 = 100_000;
+const ROUNDS: usize = 3;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -25,7 +26,7 @@ pub(crate) struct Args {
     #[arg(long)]
     klamm: PathBuf,
     /// Seconds per measurement.
-    #[arg(long, default_value_t = 20)]
+    #[arg(long, default_value_t = 7)]
     seconds: u64,
     /// Seconds of load before the measurements, for Java's compiler.
     #[arg(long, default_value_t = 90)]
@@ -49,11 +50,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         is_met &= mib <= 64.0;
     }
     if args.only.as_deref() != Some("memory") {
-        let (ours, theirs) = (commits(klamm()?, args)?, commits(Product::kafka()?, args)?);
+        let clusters =
+            [warm_up(klamm()?, args.warmup.min(3))?, warm_up(Product::kafka()?, args.warmup)?];
         println!(
             "| Producers | Klamm commits/s | Kafka commits/s | Ratio | Klamm p99 | Kafka p99 |"
         );
-        for ((count, ours), theirs) in PRODUCERS.iter().zip(ours).zip(theirs) {
+        for count in PRODUCERS {
+            let [ours, theirs] = compare(&clusters, count, args.seconds)?;
             let ratio = ours.per_second / theirs.per_second;
             println!(
                 "| {count} | {:.0} | {:.0} | {ratio:.2} | {:.1?} | {:.1?} |",
@@ -77,29 +80,40 @@ fn launch(product: Product, count: i32) -> Result<Cluster> {
     })
 }
 
-fn commits(product: Product, args: &Args) -> Result<Vec<Measured>> {
+fn warm_up(product: Product, seconds: u64) -> Result<Cluster> {
     let cluster = launch(product, 3)?;
     cluster.create_topic(TOPIC, PARTITIONS)?;
     cluster.settle(TOPIC)?;
-    let load = |count, seconds| {
-        with_clients(&cluster, count, |client, index| {
-            transact(client, index, Duration::from_secs(seconds))
-        })
-    };
-    load(32, args.warmup)?;
-    let measure = |count| {
-        let producers = load(count, args.seconds)?;
-        let rate =
-            |all: &Vec<Duration>| all.len() as f64 / all.iter().sum::<Duration>().as_secs_f64();
-        let mut latencies = producers.concat();
-        ensure!(!latencies.is_empty(), "no transaction was committed");
-        latencies.sort();
-        Ok(Measured {
-            per_second: producers.iter().map(rate).sum(),
-            p99: latencies[latencies.len() * 99 / 100],
-        })
-    };
-    PRODUCERS.into_iter().map(measure).collect()
+    measure(&cluster, 32, seconds)?;
+    Ok(cluster)
+}
+
+/// Measures the clusters in turns, and returns each one's round with the median rate.
+fn compare(clusters: &[Cluster; 2], producers: i32, seconds: u64) -> Result<[Measured; 2]> {
+    let mut rounds = [Vec::new(), Vec::new()];
+    for _ in 0..ROUNDS {
+        for (cluster, rounds) in clusters.iter().zip(&mut rounds) {
+            rounds.push(measure(cluster, producers, seconds)?);
+        }
+    }
+    Ok(rounds.map(|mut rounds: Vec<Measured>| {
+        rounds.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
+        rounds.swap_remove(ROUNDS / 2)
+    }))
+}
+
+fn measure(cluster: &Cluster, count: i32, seconds: u64) -> Result<Measured> {
+    let producers = with_clients(cluster, count, |client, index| {
+        transact(client, index, Duration::from_secs(seconds))
+    })?;
+    let rate = |all: &Vec<Duration>| all.len() as f64 / all.iter().sum::<Duration>().as_secs_f64();
+    let mut latencies = producers.concat();
+    ensure!(!latencies.is_empty(), "no transaction was committed");
+    latencies.sort();
+    Ok(Measured {
+        per_second: producers.iter().map(rate).sum(),
+        p99: latencies[latencies.len() * 99 / 100],
+    })
 }
 
 /// Returns the latency of each transaction.

@@ -105,7 +105,7 @@ fn a_stop_looks_like_a_failure_to_who_was_never_answered() {
 #[test]
 fn running_time_counts_against_the_request_quota() {
     use wire::alter_client_quotas::request::{EntityData, EntryData, OpData};
-    crate::exchange::with_broker(async |peer| {
+    with_broker(async |peer| {
         let entity = vec![EntityData {
             entity_type: "client-id".into(),
             entity_name: Some("tester".into()),
