@@ -40,11 +40,12 @@ pub async fn observe(cluster: &Cluster, platform: &dyn Platform) -> Observed {
 
 /// What is asked beside who serves. Where nodes are pods they are restarted, added and taken away one by one.
 async fn look_inside(running: Option<&Running>, admin: &dyn Admin) -> Result<Inside, AdminError> {
-    let newer_level = admin.newer_level().await?;
     let Some(running) = running.filter(|it| !it.nodes.is_empty()) else {
-        return Ok(Inside { newer_level, ..Inside::default() });
+        return Ok(Inside { newer_level: admin.newer_level().await?, ..Inside::default() });
     };
+    // First, because only this request recognizes a lost quorum.
     let standing = admin.standing().await?;
+    let newer_level = admin.newer_level().await?;
     let may_be_refused = scale::is_any_about_to_leave(running, &standing);
     let widest_topic = if may_be_refused { admin.widest_topic().await? } else { None };
     let imbalance =
