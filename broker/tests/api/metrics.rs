@@ -92,7 +92,7 @@ fn every_row_of_the_table_is_told() {
                     "disruption_lease" => true,
                     // No log is damaged.
                     "log_offline" | "log_damaged" | "stray_logs" => true,
-                    "transaction_idle_seconds" => true,
+                    "transaction_idle_seconds" | "certificate_expiry_timestamp_seconds" => true,
                     "process_start_time_seconds" => false,
                     _ => chapter.title == "Bucket" || !is_linux,
                 };
