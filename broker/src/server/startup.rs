@@ -301,6 +301,14 @@ async fn admitted(membership: &BrokerLifecycle) {
 async fn serve(builder: ShardBuilder) {
     let ShardBuilder { logs, membership, controller, shards, .. } = builder;
     let node = &logs.node;
+    // The heartbeat response can arrive before the metadata that unfences this broker and makes it a leader.
+    let is_behind = || {
+        membership.standing().borrow().is_unfenced
+            && node.state().image.broker(node.id).is_some_and(|it| it.fenced)
+    };
+    while is_behind() && logs.disk_failure.why().is_none() {
+        node.world.clock.sleep(STARTING_STEP).await;
+    }
     node.applied.reached(node.state().version).await;
     for index in 0..shards.len() {
         let is_loaded = |shard: &Rc<Shard>| shard.coordinator.is_loaded();
