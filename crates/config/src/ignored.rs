@@ -103,7 +103,9 @@ mod tests {
 
     #[test]
     fn every_row_that_claims_an_effect_is_read() {
-        let read = || crate::BrokerConfig::ROWS.iter().chain(topic::rows());
+        let security =
+            || crate::SecurityConfig::ROWS.iter().chain(crate::rows::security::listener_rows());
+        let read = || crate::BrokerConfig::ROWS.iter().chain(topic::rows()).chain(security());
         for row in broker::rows().filter(|row| row.effect == Effect::Acts) {
             let reads_it = |it: &Setting| {
                 it.key == row.key || it.aliases.iter().any(|alias| alias.key == row.key)

@@ -260,7 +260,12 @@ fn a_follower_displaces_even_a_young_client_and_no_client_displaces_a_follower()
     open(&mut sessions, &[0, 1], at(0));
     let follower = SessionRequest { replica: Some(BrokerId(7)), ..ask(0, 0, &[0]) };
     assert_eq!(fetch(&mut sessions, follower, |_| IDLE, at(1)).unwrap().0, 7);
-    fetch(&mut sessions, ask(7, 1, &[]), |_| IDLE, at(120)).unwrap();
+    assert!(
+        fetch(&mut sessions, ask(7, 1, &[]), |_| IDLE, at(2)).is_err(),
+        "a consumer cannot use it"
+    );
+    let follower = SessionRequest { replica: Some(BrokerId(7)), ..ask(7, 1, &[]) };
+    fetch(&mut sessions, follower, |_| IDLE, at(120)).unwrap();
     assert_eq!(open(&mut sessions, &[0, 1], at(130)), 0);
 }
 

@@ -376,6 +376,16 @@ mod tests {
     fn each_alert_has_a_mishap() {
         let mut alerts = declared("alert").expect("there are rules");
         alerts.retain(|alert| !MISHAPS.iter().any(|it| it.raises.contains(&alert.as_str())));
-        assert!(alerts.is_empty(), "{alerts:?}");
+        // These have rule tests only, because the clusters of this module are not secured.
+        assert_eq!(
+            alerts,
+            [
+                "KlammCertificateExpiring",
+                "KlammCertificateExpiryImminent",
+                "KlammSecurityReloadFailed",
+                "KlammLoginsFailing",
+                "KlammClientsThrottled"
+            ]
+        );
     }
 }

@@ -64,7 +64,7 @@ fn a_slow_request_is_in_the_log_and_at_the_collector_under_one_id() -> Result<()
     let mut producer: Process =
         Process::start("producer", &mut cluster.command("produce orders")?, |_| None)?;
     producer.write("it has found the leader")?;
-    cluster.does("consume orders --count 1")?;
+    cluster.does("consume orders --from beginning --count 1")?;
     // Its next record waits for a follower that says nothing, until that one is in sync no more.
     cluster.halt(follower, true)?;
     producer.write("an order")?;

@@ -50,11 +50,7 @@ fn what_would_do_harm_is_refused() {
             "invalid value for listeners: \"localhost:9092\", expected a comma-separated list of \
              NAME://host:port",
         ),
-        (
-            "listeners=SSL://:9093",
-            "listeners = SSL://:9093 conflicts with its security protocol SSL; hint: only \
-             PLAINTEXT is supported in this version",
-        ),
+        ("listeners=SSL://:9093", "listener SSL uses SSL and needs ssl.keystore.location"),
         (
             "listeners=IN://:9093",
             "listeners = IN://:9093 conflicts with listener.security.protocol.map; hint: add \
@@ -98,11 +94,11 @@ fn what_would_do_harm_is_refused() {
         ),
         (
             "ssl.keystore.location=/x",
-            "ssl.keystore.location is not supported; hint: TLS is not part of this version",
+            "ssl.keystore.location needs a listener that uses SSL or SASL_SSL; hint: see listener.security.protocol.map",
         ),
         (
             "authorizer.class.name=X",
-            "authorizer.class.name cannot be set to \"X\" in this version; hint: access control is not part of this version; leave it unset",
+            "invalid value for authorizer.class.name: \"X\", expected one of org.apache.kafka.metadata.authorizer.StandardAuthorizer, ",
         ),
         (
             "group.min.session.timeout.ms=10\ngroup.max.session.timeout.ms=5",
@@ -248,7 +244,7 @@ fn values_that_kafka_accepts_start_a_broker() {
     ] {
         assert_eq!(resolve(text).err(), None);
     }
-    assert!(resolve("ssl.client.auth=required").unwrap_err().contains("TLS"));
+    assert!(resolve("ssl.client.auth=required").unwrap_err().contains("uses SSL"));
     let interval = |text| resolve(text).unwrap().broker_heartbeat_interval_ms;
     assert_eq!(interval("broker.heartbeat.interval.ms=2000"), 250);
     assert_eq!(interval("broker.heartbeat.interval.ms=2000\nbroker.session.timeout.ms=9000"), 2000);
