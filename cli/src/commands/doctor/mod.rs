@@ -79,7 +79,7 @@ pub(crate) fn tell(facts: &Facts, format: Format, ignore: &[String]) -> Result<(
         found.into_iter().partition(|it| it.name == "listener-unauthenticated");
     match format {
         Format::Json => {
-            output::json(&json!({ "findings": found, "notes": notes, "unknown": facts.unknown }))?
+            output::json(&json!({ "findings": found, "notes": notes, "unknown": facts.unknown }))?;
         }
         Format::Text => {
             output::line(told(facts, &found).trim_end())?;

@@ -170,7 +170,7 @@ async fn write(
     let offset = loop {
         match producer.stable_offset(GROUP, &input_of(worker)).await {
             Err(error) if error.code() == Some(ErrorCode::UnstableOffsetCommit) => {
-                world.clock.sleep(PAUSE).await
+                world.clock.sleep(PAUSE).await;
             }
             result => break result?.unwrap_or(0),
         }
