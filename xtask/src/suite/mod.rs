@@ -117,7 +117,7 @@ pub(crate) fn is_installed(tool: &str) -> bool {
         return import.is_ok_and(|output| output.status.success());
     }
     let paths = std::env::var_os("PATH").unwrap_or_default();
-    // Where tools of the system are may be missing from the path of somebody who became root.
+    // After `su`, PATH may lack the system directories.
     let mut folders = std::env::split_paths(&paths).chain(["/usr/sbin".into(), "/sbin".into()]);
     folders.any(|folder| folder.join(tool).is_file())
 }
@@ -138,7 +138,7 @@ pub(crate) fn command(root: &Path, program: &str, arguments: &[&str]) -> Result<
 /// Builds the binaries that tests use.
 ///
 /// Cargo gives a package the features that all *chosen* packages ask for, so each other choice compiles the
-/// dependencies anew. Whatever builds for tests therefore chooses the whole workspace, and the examples, because
+/// dependencies again. Every build for tests therefore selects the whole workspace, and the examples, because
 /// with them the dependencies of tests count.
 pub(crate) fn build_binaries(root: &Path) -> Result<()> {
     command(root, "cargo", &["build", "--workspace", "--bins", "--examples"])
