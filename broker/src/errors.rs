@@ -211,6 +211,7 @@ impl KafkaCode for UpdateFeaturesError {
             FeatureProblem::Duplicate => ErrorCode::InvalidRequest,
             FeatureProblem::Unknown
             | FeatureProblem::Transactions
+            | FeatureProblem::Groups
             | FeatureProblem::Controller(_)
             | FeatureProblem::Secured
             | FeatureProblem::Broker { .. }

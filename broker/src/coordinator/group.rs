@@ -16,6 +16,7 @@ use wire::record::{HEADER_LEN, NewRecord, Record};
 use super::Coordinator;
 use super::state_machine::{CoordinatorShard, Effects};
 use crate::ids::PartitionId;
+use crate::metadata::State;
 
 impl From<engine::group::Effects> for Effects<Groups> {
     fn from(effects: engine::group::Effects) -> Self {
@@ -51,6 +52,10 @@ impl CoordinatorShard for Groups {
             Some(producer_id) => self.apply_pending(producer_id, &encoded),
             None => self.apply(&encoded),
         })
+    }
+
+    fn on_metadata(&mut self, state: &Arc<State>) {
+        self.set_cluster(Arc::<State>::clone(state));
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects<Self> {

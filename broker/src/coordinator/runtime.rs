@@ -193,6 +193,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         self.check_log(&replicas)?;
         let now = replicas.now();
+        active.state.on_metadata(&replicas.node.state());
         self.resume_timers(&mut active.state, now);
         let token = Token(active.next_token);
         active.next_token += 1;
@@ -228,6 +229,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         let before = active.state.deadline();
+        if let Some(replicas) = self.replicas.upgrade() {
+            active.state.on_metadata(&replicas.node.state());
+        }
         let seen = look(&mut active.state);
         if active.state.deadline() != before {
             self.wakeup.notify_one();
@@ -408,6 +412,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     fn activate(self: &Rc<Self>, replicas: &Rc<ReplicaManager>, mut state: S) {
+        state.on_metadata(&replicas.node.state());
         let effects = state.on_loaded(replicas.now());
         let mut active = Active {
             state,
@@ -478,6 +483,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             }
             let mut active = self.active.borrow_mut();
             let Some(active) = active.as_mut() else { return };
+            active.state.on_metadata(&replicas.node.state());
             self.resume_timers(&mut active.state, now);
             let deleted = self.deleted.take();
             let mut more = !deleted.is_empty();

@@ -10,6 +10,8 @@ use engine::txn::ProducerEpoch;
 use engine::{Now, TopicId};
 use wire::record::{NewRecord, Record};
 
+use crate::metadata::State;
+
 /// The records of one step, appended as one batch, and the replies to send once that batch is committed.
 pub(crate) struct Effects<S: CoordinatorShard> {
     pub(crate) records: Vec<S::Record>,
@@ -45,6 +47,9 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
         record: &Record<'_>,
         pending: Option<i64>,
     ) -> Result<(), Self::ReplayError>;
+    /// Provides the current metadata, before loading completes and before each request, read and timer.
+    fn on_metadata(&mut self, _state: &Arc<State>) {}
+
     /// The whole log has been replayed and is committed.
     fn on_loaded(&mut self, now: Now) -> Effects<Self>;
     /// Handles a request. Its reply may be part of the effects of a later call.

@@ -3,6 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use config::Settings;
 use engine::BrokerId;
+use engine::group::ClusterView;
 use engine::metadata::{Controller, DecodeRecordError, Image, Record, Resource};
 
 /// The state after some prefix of the metadata log. Everybody reads it, nobody changes it.
@@ -14,6 +15,16 @@ pub(crate) struct State {
     pub(crate) settings: Settings,
     /// How many decisions have changed it; brokers report it as their metadata offset.
     pub(crate) version: u64,
+}
+
+impl ClusterView for State {
+    fn image(&self) -> &Image {
+        &self.image
+    }
+
+    fn settings(&self) -> &Settings {
+        &self.settings
+    }
 }
 
 impl State {

@@ -111,11 +111,12 @@ impl Settings {
             let own = overrides.get(row.key);
             let mut synonyms: Vec<_> =
                 own.map(|text| synonym(row, text, Source::Group)).into_iter().collect();
+            synonyms.extend(self.layers().aliases(row).map(|found| synonym_of(row, found)));
             synonyms.extend(row.default.map(|text| synonym(row, text, Source::Default)));
-            let value = own.map(String::as_str).or(row.default).map(str::to_owned);
+            let value = self.group_value(row, overrides);
             described(row, value, synonyms)
         };
-        sorted(group::ROWS.iter().map(describe).collect())
+        sorted(group::rows().map(describe).collect())
     }
 }
 

@@ -70,7 +70,7 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rows::topic;
+    use crate::rows::{group, group_coordinator, topic};
 
     fn ignored(file: &str) -> Vec<String> {
         let settings = Settings::resolve(crate::properties::parse(file).unwrap()).unwrap();
@@ -105,7 +105,17 @@ mod tests {
     fn every_row_that_claims_an_effect_is_read() {
         let security =
             || crate::SecurityConfig::ROWS.iter().chain(crate::rows::security::listener_rows());
-        let read = || crate::BrokerConfig::ROWS.iter().chain(topic::rows()).chain(security());
+        let bounds =
+            |side| group::rows().filter_map(move |it| group_coordinator::bound(it.key, side));
+        let groups = || {
+            group::rows()
+                .chain(crate::GroupCoordinatorConfig::ROWS)
+                .chain(bounds("min"))
+                .chain(bounds("max"))
+        };
+        let read = || {
+            crate::BrokerConfig::ROWS.iter().chain(topic::rows()).chain(security()).chain(groups())
+        };
         for row in broker::rows().filter(|row| row.effect == Effect::Acts) {
             let reads_it = |it: &Setting| {
                 it.key == row.key || it.aliases.iter().any(|alias| alias.key == row.key)

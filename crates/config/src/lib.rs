@@ -29,6 +29,7 @@
 
 pub mod describe;
 pub mod error;
+mod group;
 pub mod ignored;
 pub mod kafka_env;
 pub mod problems;
@@ -44,9 +45,11 @@ pub mod value;
 
 pub use describe::{Described, Source, Synonym};
 pub use error::ConfigError;
+pub use group::{MigrationPolicy, ShareOffsetReset};
 pub use problems::problems_of_broker;
 pub use rows::broker::BrokerConfig;
-pub use rows::group::validate_group_config;
+pub use rows::group::GroupSettings;
+pub use rows::group_coordinator::GroupCoordinatorConfig;
 pub use rows::security::{ListenerConfig, SecurityConfig};
 pub use rows::topic::{TopicConfig, validate_topic_config};
 pub use security::{ListenerSecurity, Protocol};

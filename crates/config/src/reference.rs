@@ -28,7 +28,7 @@ The highest layer that sets a key takes precedence.
 | file | `klamm broker --config FILE`, in Java's `.properties` syntax; `${env:NAME}` in a value expands to that variable |
 | default | the tables below |
 
-A topic that does not set a key takes the value of its *broker-wide names*, from left to right.
+A topic or group that does not set a key takes the value of its *broker-wide names*, from left to right.
 ";
 
 /// The reference of all settings, as Markdown.
@@ -36,6 +36,7 @@ pub fn reference_markdown() -> String {
     let mut out = HEAD.to_owned();
     let acts = |row: &&Setting| row.effect == Effect::Acts;
     section(&mut out, "Topic settings", topic::rows().filter(acts), false);
+    section(&mut out, "Group settings", group::rows().filter(acts), false);
     section(&mut out, "Broker settings", broker::rows().filter(acts), true);
     out.push_str(
         "\n# Settings without effect\n\nKlamm accepts and reports these settings so that files \
@@ -44,7 +45,7 @@ pub fn reference_markdown() -> String {
     );
     idle(&mut out, "Topic settings without effect", topic::rows());
     idle(&mut out, "Broker settings without effect", broker::rows());
-    idle(&mut out, "Group settings without effect", group::ROWS.iter());
+    idle(&mut out, "Group settings without effect", group::rows());
     out
 }
 

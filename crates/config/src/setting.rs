@@ -65,6 +65,12 @@ pub enum Valid {
     Bucket,
     /// `http://host:port`, or with `https`.
     HttpAddress,
+    /// One of these texts, in any case.
+    AnyCaseOf(&'static [&'static str]),
+    /// Where a share group starts.
+    OffsetReset,
+    /// The name of a topic that is not internal. May be empty.
+    TopicName,
 }
 
 /// Who may change a setting of a broker while it runs (KIP-226).
@@ -254,7 +260,11 @@ impl Setting {
             Valid::Between(least, most) => format!("{kind} from {least} to {most}"),
             Valid::BetweenOr(least, most, or) => format!("{kind} from {least} to {most}, or {or}"),
             Valid::Fraction(least, most) => format!("{kind} from {least} to {most}"),
-            Valid::OneOf(texts) => format!("one of {}", texts.join(", ")),
+            Valid::OffsetReset => {
+                "latest, earliest, or a duration such as by_duration:PT1H".to_owned()
+            }
+            Valid::TopicName => "a topic name that does not start with __".to_owned(),
+            Valid::OneOf(texts) | Valid::AnyCaseOf(texts) => format!("one of {}", texts.join(", ")),
             Valid::ListOf(texts) => format!("a list of {}", texts.join(", ")),
         }
     }
@@ -314,6 +324,14 @@ impl Setting {
                 text.parse::<f64>().is_ok_and(|n| (least..=most).contains(&n))
             }
             Valid::OneOf(texts) => texts.contains(&text),
+            Valid::AnyCaseOf(texts) => texts.iter().any(|it| it.eq_ignore_ascii_case(text)),
+            Valid::OffsetReset => crate::ShareOffsetReset::from_text(Some(text)).is_some(),
+            Valid::TopicName => {
+                text.len() <= 249
+                    && !text.starts_with("__")
+                    && !matches!(text, "." | "..")
+                    && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
+            }
             Valid::ListOf(texts) => list(text).all(|element| texts.contains(&element)),
         }
     }

@@ -5,7 +5,7 @@ use crate::error::ConfigError;
 use crate::rows::{broker, topic};
 use crate::setting::{Alias, Setting, Update};
 use crate::value::field;
-use crate::{BrokerConfig, Properties, TopicConfig};
+use crate::{BrokerConfig, GroupCoordinatorConfig, GroupSettings, Properties, TopicConfig};
 
 /// The ratio of the default session timeout to the default heartbeat interval.
 const HEARTBEATS_PER_SESSION: i32 = 6;
@@ -21,6 +21,10 @@ pub struct Settings {
     pub(crate) fixed: Properties,
     /// What the broker reads.
     pub broker: BrokerConfig,
+    /// What the group and share coordinators read.
+    pub groups: GroupCoordinatorConfig,
+    /// The settings of a group without overrides.
+    pub(crate) group_defaults: GroupSettings,
 }
 
 /// Which dynamic layer an AlterConfigs on a broker resource goes to.
@@ -89,10 +93,7 @@ impl Settings {
         fixed: Properties,
     ) -> Result<Self, ConfigError> {
         let layers = Layers { node: &node, cluster: &cluster, fixed: &fixed };
-        let mut broker = BrokerConfig::read(|row| {
-            let found = layers.broker_names(row).next().map(|found| found.scaled());
-            found.or_else(|| row.default.map(str::to_owned))
-        })?;
+        let mut broker = BrokerConfig::read(|row| layers.value(row))?;
         // Kafka's heartbeat interval is longer than our default session. Extending the session here would not help,
         // because the active controller's value applies.
         let session = broker.broker_session_timeout_ms;
@@ -102,7 +103,10 @@ impl Settings {
             broker.broker_heartbeat_interval_ms = session / HEARTBEATS_PER_SESSION;
         }
         broker.check()?;
-        Ok(Self { node, cluster, fixed, broker })
+        let groups = GroupCoordinatorConfig::read(|row| layers.value(row))?;
+        let group_defaults = GroupSettings::read(|row| layers.inherited(row))?;
+        group_defaults.check_heartbeats("group.")?;
+        Ok(Self { node, cluster, fixed, broker, groups, group_defaults })
     }
 
     /// What a topic with these overrides reads.
@@ -139,8 +143,7 @@ impl Settings {
     /// The value of one setting of a topic with these overrides, as text; `None` is null.
     pub fn topic_value(&self, row: &Setting, overrides: &Properties) -> Option<String> {
         let own = overrides.get(row.key).map(|text| text.trim().to_owned());
-        let inherited = || self.layers().aliases(row).next().map(|found| found.scaled());
-        own.or_else(inherited).or_else(|| row.default.map(str::to_owned))
+        own.or_else(|| self.layers().inherited(row))
     }
 
     pub(crate) fn layers(&self) -> Layers<'_> {
@@ -161,6 +164,18 @@ pub(crate) struct Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
+    /// The effective value of a broker setting.
+    pub(crate) fn value(self, row: &Setting) -> Option<String> {
+        let found = self.broker_names(row).next().map(|found| found.scaled());
+        found.or_else(|| row.default.map(str::to_owned))
+    }
+
+    /// The value of a topic or group setting that is not overridden.
+    pub(crate) fn inherited(self, row: &Setting) -> Option<String> {
+        let found = self.aliases(row).next().map(|found| found.scaled());
+        found.or_else(|| row.default.map(str::to_owned))
+    }
+
     fn in_order(self) -> [(Source, &'a Properties); 3] {
         [
             (Source::DynamicBroker, self.node),

@@ -12,9 +12,6 @@ use super::super::number;
 use crate::errors::KafkaCode;
 use crate::shard::Shard;
 
-/// The one type of group so far.
-const TYPE: &str = "classic";
-
 pub(crate) async fn handle(call: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let (mut groups, mut error_code) = (Vec::new(), 0);
     for index in 0..call.shard().router.len() {
@@ -48,7 +45,7 @@ pub(crate) async fn handle(call: RequestContext, request: ListGroupsRequest) -> 
         group_id: Str::from(&*group.group),
         protocol_type: Str::from(&*group.protocol_type),
         group_state: Str::from(group.state.to_string()),
-        group_type: Str::from_static(TYPE),
+        group_type: Str::from_static(group.kind.name()),
         ..Default::default()
     });
     ListGroupsResponse { error_code, groups: groups.collect(), ..Default::default() }
@@ -60,7 +57,7 @@ fn is_wanted(group: &Listed, request: &ListGroupsRequest) -> bool {
         names.is_empty() || names.iter().any(|one| one.eq_ignore_ascii_case(name))
     };
     is_among(&request.states_filter, &group.state.to_string())
-        && is_among(&request.types_filter, TYPE)
+        && is_among(&request.types_filter, group.kind.name())
 }
 
 #[cfg(test)]
@@ -73,6 +70,7 @@ mod tests {
     #[test]
     fn filters_by_state_and_type_disregard_case() {
         let group = Listed {
+            kind: engine::group::GroupType::Classic,
             group: "g".into(),
             protocol_type: "consumer".into(),
             state: GroupState::PreparingRebalance,

@@ -7,7 +7,7 @@ use crate::setting::{Alias, Kind, Setting, Valid};
 use crate::table::settings;
 use crate::value::{BucketUrl, Listener, QuorumVoter, ReplicaSelector, Restore, list};
 
-use super::{defaults, known};
+use super::{defaults, group_coordinator, known};
 
 pub(super) const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
     Setting::new(key, kind, Some(default))
@@ -655,6 +655,9 @@ pub fn rows() -> impl Iterator<Item = &'static Setting> {
         .chain(crate::SecurityConfig::ROWS)
         .chain(super::security::listener_rows())
         .chain(defaults::ROWS)
+        .chain(crate::GroupCoordinatorConfig::ROWS)
+        .chain(group_coordinator::DEFAULTS)
+        .chain(group_coordinator::BOUNDS)
         .chain(known::CONSTRUCTION)
         .chain(known::LATER)
         .chain(known::BOUNDS)

@@ -1,54 +1,128 @@
-//! The settings of a group (KIP-848, KIP-932, KIP-1071). The classic protocol has none: its members bring
-//! their timeouts themselves, so all of these wait for their protocols.
+//! The settings of a group (KIP-848, KIP-932, KIP-1071). Members of classic groups choose their own timeouts.
 
-use crate::Properties;
+use super::known::{NO_TAGS, ONE_ASSIGNOR, SHARE_ASSIGNMENT};
 use crate::error::ConfigError;
-use crate::setting::{Kind, Setting, Valid};
+use crate::group::ShareOffsetReset;
+use crate::setting::{Alias, Kind, Setting, Valid};
+use crate::table::settings;
 
-use Kind::{Boolean, Int, String};
-
-const CONSUMER: &str = "the consumer group protocol (KIP-848) is not supported yet";
-const SHARE: &str = "share groups (KIP-932) are not supported yet";
-const STREAMS: &str = "streams groups (KIP-1071) are not supported yet";
-
-const fn row(key: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Setting {
-    Setting::new(key, kind, Some(default)).cluster_wide().doc(doc)
+const fn row(key: &'static str, kind: Kind, default: &'static str) -> Setting {
+    Setting::new(key, kind, Some(default)).cluster_wide()
 }
 
-/// Every group setting.
-#[rustfmt::skip]
-pub const ROWS: &[Setting] = &[
-    row("consumer.assignment.interval.ms", Int, "1000", "The shortest time between two assignments.").valid(Valid::AtLeast(0)).inert(CONSUMER),
-    row("consumer.heartbeat.interval.ms", Int, "5000", "The heartbeat interval given to members.").valid(Valid::AtLeast(1)).inert(CONSUMER),
-    row("consumer.session.timeout.ms", Int, "45000", "A member is removed after this long without a heartbeat.").valid(Valid::AtLeast(1)).inert(CONSUMER),
-    row("errors.deadletterqueue.copy.record.enable", Boolean, "false", "Whether dead-letter records include the content of the original record.").inert(SHARE),
-    row("errors.deadletterqueue.topic.name", String, "", "The dead-letter topic of a share group.").inert(SHARE),
-    row("share.assignment.interval.ms", Int, "1000", "The shortest time between two assignments.").valid(Valid::AtLeast(0)).inert(SHARE),
-    row("share.auto.offset.reset", String, "latest", "Where a share group begins: `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration.").inert(SHARE),
-    row("share.delivery.count.limit", Int, "5", "The maximum number of delivery attempts for a record.").valid(Valid::AtLeast(2)).inert(SHARE),
-    row("share.heartbeat.interval.ms", Int, "5000", "The heartbeat interval given to members.").valid(Valid::AtLeast(1)).inert(SHARE),
-    row("share.isolation.level", String, "read_uncommitted", "Whether a share group sees records of open and aborted transactions.").valid(Valid::OneOf(&["read_committed", "read_uncommitted"])).inert(SHARE),
-    row("share.partition.max.record.locks", Int, "2000", "The maximum number of record locks per partition.").valid(Valid::AtLeast(100)).inert(SHARE),
-    row("share.record.lock.duration.ms", Int, "30000", "How long an acquired record stays locked before it is redelivered.").valid(Valid::AtLeast(1000)).inert(SHARE),
-    row("share.renew.acknowledge.enable", Boolean, "true", "Whether a member may renew a record lock.").inert(SHARE),
-    row("share.session.timeout.ms", Int, "45000", "A member is removed after this long without a heartbeat.").valid(Valid::AtLeast(1)).inert(SHARE),
-    row("streams.assignment.interval.ms", Int, "1000", "The shortest time between two assignments.").valid(Valid::AtLeast(0)).inert(STREAMS),
-    Setting::new("streams.assignor.name", String, None).cluster_wide().doc("The task assignor; null uses the broker's default.").inert(STREAMS),
-    row("streams.heartbeat.interval.ms", Int, "5000", "The heartbeat interval given to members.").valid(Valid::AtLeast(1)).inert(STREAMS),
-    row("streams.initial.rebalance.delay.ms", Int, "3000", "How long an empty group waits for more members.").valid(Valid::AtLeast(0)).inert(STREAMS),
-    row("streams.num.standby.replicas", Int, "0", "Standby replicas of a task's state.").valid(Valid::AtLeast(0)).inert(STREAMS),
-    row("streams.rack.aware.assignment.tags", Kind::List, "", "Tags of clients over which standby replicas are spread.").inert(STREAMS),
-    row("streams.session.timeout.ms", Int, "45000", "A member is removed after this long without a heartbeat.").valid(Valid::AtLeast(1)).inert(STREAMS),
+const fn same(key: &'static str) -> Alias {
+    Alias { key, scale: 1 }
+}
+
+settings! {
+    /// The effective settings of one group.
+    pub struct GroupSettings {
+        /// The shortest time between two assignments.
+        consumer_assignment_interval_ms: i32 =
+            row("consumer.assignment.interval.ms", Kind::Int, "1000")
+                .valid(Valid::AtLeast(0))
+                .aliases(&[same("group.consumer.assignment.interval.ms")]);
+        /// The heartbeat interval given to members.
+        consumer_heartbeat_interval_ms: i32 =
+            row("consumer.heartbeat.interval.ms", Kind::Int, "5000")
+                .valid(Valid::AtLeast(1))
+                .aliases(&[same("group.consumer.heartbeat.interval.ms")]);
+        /// A member is removed after this long without a heartbeat.
+        consumer_session_timeout_ms: i32 =
+            row("consumer.session.timeout.ms", Kind::Int, "45000")
+                .valid(Valid::AtLeast(1))
+                .aliases(&[same("group.consumer.session.timeout.ms")]);
+        /// Whether dead-letter records include the content of the original record.
+        dead_letter_copy_record: bool =
+            row("errors.deadletterqueue.copy.record.enable", Kind::Boolean, "false");
+        /// The dead-letter topic of a share group.
+        dead_letter_topic: String =
+            row("errors.deadletterqueue.topic.name", Kind::String, "").valid(Valid::TopicName);
+        /// Where a share group begins: `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration.
+        share_auto_offset_reset: ShareOffsetReset =
+            row("share.auto.offset.reset", Kind::String, "latest").valid(Valid::OffsetReset);
+        /// The maximum number of delivery attempts for a record.
+        share_delivery_count_limit: i32 =
+            row("share.delivery.count.limit", Kind::Int, "5")
+                .valid(Valid::AtLeast(2))
+                .aliases(&[same("group.share.delivery.count.limit")]);
+        /// The heartbeat interval given to members.
+        share_heartbeat_interval_ms: i32 =
+            row("share.heartbeat.interval.ms", Kind::Int, "5000")
+                .valid(Valid::AtLeast(1))
+                .aliases(&[same("group.share.heartbeat.interval.ms")]);
+        /// Whether a share group sees records of open and aborted transactions.
+        share_isolation_level: String =
+            row("share.isolation.level", Kind::String, "read_uncommitted")
+                .valid(Valid::OneOf(&["read_committed", "read_uncommitted"]));
+        /// The maximum number of record locks per partition.
+        share_partition_max_record_locks: i32 =
+            row("share.partition.max.record.locks", Kind::Int, "2000")
+                .valid(Valid::AtLeast(100))
+                .aliases(&[same("group.share.partition.max.record.locks")]);
+        /// How long an acquired record stays locked before it is redelivered.
+        share_record_lock_duration_ms: i32 =
+            row("share.record.lock.duration.ms", Kind::Int, "30000")
+                .valid(Valid::AtLeast(1000))
+                .aliases(&[same("group.share.record.lock.duration.ms")]);
+        /// Whether a member may renew a record lock.
+        share_renew_acknowledge_enable: bool =
+            row("share.renew.acknowledge.enable", Kind::Boolean, "true");
+        /// A member is removed after this long without a heartbeat.
+        share_session_timeout_ms: i32 =
+            row("share.session.timeout.ms", Kind::Int, "45000")
+                .valid(Valid::AtLeast(1))
+                .aliases(&[same("group.share.session.timeout.ms")]);
+        /// The shortest time between two assignments.
+        streams_assignment_interval_ms: i32 =
+            row("streams.assignment.interval.ms", Kind::Int, "1000")
+                .valid(Valid::AtLeast(0))
+                .aliases(&[same("group.streams.assignment.interval.ms")]);
+        /// The heartbeat interval given to members.
+        streams_heartbeat_interval_ms: i32 =
+            row("streams.heartbeat.interval.ms", Kind::Int, "5000")
+                .valid(Valid::AtLeast(1))
+                .aliases(&[same("group.streams.heartbeat.interval.ms")]);
+        /// How long an empty group waits for more members.
+        streams_initial_rebalance_delay_ms: i32 =
+            row("streams.initial.rebalance.delay.ms", Kind::Int, "3000")
+                .valid(Valid::AtLeast(0))
+                .aliases(&[same("group.streams.initial.rebalance.delay.ms")]);
+        /// Standby replicas of a task's state.
+        streams_num_standby_replicas: i32 =
+            row("streams.num.standby.replicas", Kind::Int, "0")
+                .valid(Valid::AtLeast(0))
+                .aliases(&[same("group.streams.num.standby.replicas")]);
+        /// A member is removed after this long without a heartbeat.
+        streams_session_timeout_ms: i32 =
+            row("streams.session.timeout.ms", Kind::Int, "45000")
+                .valid(Valid::AtLeast(1))
+                .aliases(&[same("group.streams.session.timeout.ms")]);
+    }
+}
+
+const KNOWN: &[Setting] = &[
+    row("share.assignment.interval.ms", Kind::Int, "1000")
+        .valid(Valid::AtLeast(0))
+        .doc("The shortest time between two assignments.")
+        .inert(SHARE_ASSIGNMENT),
+    Setting::new("streams.assignor.name", Kind::String, None)
+        .cluster_wide()
+        .doc("The task assignor; null uses the broker's default.")
+        .inert(ONE_ASSIGNOR),
+    row("streams.rack.aware.assignment.tags", Kind::List, "")
+        .doc("Tags of clients over which standby replicas are spread.")
+        .inert(NO_TAGS),
 ];
+
+/// Every group setting.
+pub fn rows() -> impl Iterator<Item = &'static Setting> {
+    GroupSettings::ROWS.iter().chain(KNOWN)
+}
 
 /// The row of a group setting.
 pub fn find(key: &str) -> Result<&'static Setting, ConfigError> {
-    ROWS.iter()
+    rows()
         .find(|row| row.key == key)
-        .ok_or_else(|| ConfigError::unknown("group", key, ROWS.iter().map(|row| row.key)))
-}
-
-/// Checks the overrides of one group.
-pub fn validate_group_config(config: &Properties) -> Result<(), ConfigError> {
-    config.iter().try_for_each(|(key, value)| find(key)?.check(value))
+        .ok_or_else(|| ConfigError::unknown("group", key, rows().map(|row| row.key)))
 }

@@ -3,6 +3,7 @@
 pub mod broker;
 pub mod defaults;
 pub mod group;
+pub mod group_coordinator;
 pub mod known;
 pub mod security;
 pub mod topic;

@@ -202,6 +202,9 @@ settings! {
         segment_ms: i64 = row("segment.ms", Kind::Long, "604800000")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("log.roll.ms"), Alias { key: "log.roll.hours", scale: HOUR_MS }]);
+        /// Whether share groups may use this topic as a dead-letter queue.
+        dead_letter_enable: bool =
+            row("errors.deadletterqueue.group.enable", Kind::Boolean, "false");
         /// Whether an out-of-sync replica may become leader as a last resort, which can lose
         /// records.
         unclean_leader_election_enable: bool =
@@ -212,14 +215,9 @@ settings! {
 }
 
 /// Topic settings that nothing reads yet.
-pub const KNOWN: &[Setting] = &[
-    row("errors.deadletterqueue.group.enable", Kind::Boolean, "false")
-        .inert("share groups are not supported yet")
-        .doc("Whether share groups may use this topic as a dead-letter queue."),
-    row("message.downconversion.enable", Kind::Boolean, "true")
-        .inert("older record formats are not supported, as in Kafka 4")
-        .doc("Accepted for compatibility with tools that still send it."),
-];
+pub const KNOWN: &[Setting] = &[row("message.downconversion.enable", Kind::Boolean, "true")
+    .inert("older record formats are not supported, as in Kafka 4")
+    .doc("Accepted for compatibility with tools that still send it.")];
 
 impl TopicConfig {
     /// What `klamm.durability` comes to for a topic with `replicas` replicas.

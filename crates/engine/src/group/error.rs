@@ -56,6 +56,36 @@ pub enum GroupError {
     /// The group reads this topic: its offsets cannot be deleted.
     #[error("GROUP_SUBSCRIBED_TO_TOPIC")]
     GroupSubscribedToTopic = 86,
+    /// The member may not describe a topic that it names.
+    #[error("TOPIC_AUTHORIZATION_FAILED")]
+    TopicAuthorizationFailed = 29,
+    /// The protocol is disabled, or the request is too old for it.
+    #[error("UNSUPPORTED_VERSION")]
+    UnsupportedVersion = 35,
+    /// The member must give up its partitions and rejoin.
+    #[error("FENCED_MEMBER_EPOCH")]
+    FencedMemberEpoch = 110,
+    /// Another member still uses the instance id.
+    #[error("UNRELEASED_INSTANCE_ID")]
+    UnreleasedInstanceId = 111,
+    /// The broker has no such assignor.
+    #[error("UNSUPPORTED_ASSIGNOR")]
+    UnsupportedAssignor = 112,
+    /// The member must retry with its current epoch.
+    #[error("STALE_MEMBER_EPOCH")]
+    StaleMemberEpoch = 113,
+    /// The subscription pattern is malformed or too large.
+    #[error("INVALID_REGULAR_EXPRESSION")]
+    InvalidRegularExpression = 128,
+    /// The topology is inconsistent.
+    #[error("STREAMS_INVALID_TOPOLOGY")]
+    StreamsInvalidTopology = 130,
+    /// The topology changed without the next topology epoch.
+    #[error("STREAMS_INVALID_TOPOLOGY_EPOCH")]
+    StreamsInvalidTopologyEpoch = 131,
+    /// The topology is older than the group's.
+    #[error("STREAMS_TOPOLOGY_FENCED")]
+    StreamsTopologyFenced = 132,
 }
 
 impl GroupError {

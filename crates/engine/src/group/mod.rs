@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+mod cluster;
 mod error;
 mod expire;
 mod fetch;
@@ -36,16 +37,19 @@ mod records;
 mod reply;
 mod request;
 mod reset;
+mod share;
 mod state;
 mod sync;
 mod transactional;
 
+pub use cluster::ClusterView;
 pub use error::GroupError;
 pub use lag::{Lag, Position, Progress, Readable};
 pub use records::{EncodedRecord, RecordError};
 pub use reply::{
-    CommitReply, DeletedOffsets, Description, FetchedOffset, GroupState, JoinReply, JoinedMember,
-    LastReset, LeaveReply, Listed, MemberDescription, OffsetMove, Reply, ResetReply, SyncReply,
+    CommitReply, DeletedOffsets, Description, FetchedOffset, GroupState, GroupType, JoinReply,
+    JoinedMember, LastReset, LeaveReply, Listed, MemberDescription, OffsetMove, Reply, ResetReply,
+    SyncReply,
 };
 pub use request::{
     CommitRequest, DeleteOffsetsRequest, HeartbeatRequest, JoinRequest, LeaveRequest,
@@ -125,6 +129,9 @@ pub struct Effects {
 #[derive(Debug)]
 pub struct Groups {
     config: GroupConfig,
+    cluster: Arc<dyn ClusterView>,
+    /// Changes whenever `cluster` does.
+    cluster_version: u64,
     groups: BTreeMap<Arc<str>, Group>,
     /// When groups want to be woken; each is in here at its `wake`.
     timers: BTreeSet<(Duration, Arc<str>)>,
@@ -138,10 +145,20 @@ impl Groups {
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
+            cluster: cluster::empty(),
+            cluster_version: 0,
             groups: BTreeMap::new(),
             timers: BTreeSet::new(),
             member_bytes: 0,
             offsets: OffsetStore::default(),
+        }
+    }
+
+    /// Sets the metadata that the following calls read.
+    pub fn set_cluster(&mut self, cluster: Arc<dyn ClusterView>) {
+        if !Arc::ptr_eq(&self.cluster, &cluster) {
+            self.cluster = cluster;
+            self.cluster_version += 1;
         }
     }
 
@@ -307,6 +324,9 @@ impl Groups {
         let is_new = group.is_none();
         let refused = match request.check(&self.config) {
             Err(error) => Some(error),
+            Ok(()) if self.is_share_group(&request.group) => {
+                Some(GroupError::InconsistentGroupProtocol)
+            }
             Ok(()) if is_new && !request.member_id.is_empty() => Some(GroupError::UnknownMemberId),
             Ok(()) => request.lacks_room(group, &self.config),
         };
@@ -352,7 +372,7 @@ impl Groups {
                     Err(error) => CommitReply::refused(request, error),
                 }
             })
-        } else if request.member.generation >= 0 {
+        } else if request.member.generation >= 0 || self.is_share_group(&request.group) {
             let error = GroupError::GroupIdNotFound;
             (CommitReply::refused(request, error), Gathered::default())
         } else {
@@ -377,7 +397,7 @@ impl Groups {
             return (Ok(done), Gathered::default());
         }
         if group.is_none() {
-            if request.must_exist {
+            if request.must_exist || self.is_share_group(&request.group) {
                 return (Err(GroupError::GroupIdNotFound), Gathered::default());
             }
             let mut step = self.new_step(now);
@@ -535,6 +555,7 @@ impl Groups {
                     self.restore(&group, stored);
                 }
             }
+            GroupRecord::Encoded(_) => {}
             GroupRecord::Group { group, value: None } => self.forget_group(&group),
             GroupRecord::Reset { group, value: Some(reset), .. } => {
                 self.group_mut(&group).put_reset(reset);

@@ -112,9 +112,22 @@ pub(super) struct MemberSnapshot {
 /// A record with its meaning. A `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum GroupRecord {
-    Offset { group: Arc<str>, partition: TopicPartition, committed: Option<CommittedOffset> },
-    Group { group: Arc<str>, value: Option<GroupSnapshot> },
-    Reset { group: Arc<str>, token: Arc<str>, value: Option<Reset> },
+    Offset {
+        group: Arc<str>,
+        partition: TopicPartition,
+        committed: Option<CommittedOffset>,
+    },
+    Group {
+        group: Arc<str>,
+        value: Option<GroupSnapshot>,
+    },
+    Reset {
+        group: Arc<str>,
+        token: Arc<str>,
+        value: Option<Reset>,
+    },
+    /// A change that is already in memory, and is only logged.
+    Encoded(EncodedRecord),
 }
 
 impl GroupRecord {
@@ -153,6 +166,9 @@ impl GroupRecord {
     pub(super) fn size(&self) -> usize {
         let mut sum = Sum(FRAMING + 2);
         match self {
+            Self::Encoded(record) => {
+                sum.fixed(record.key.len() + record.value.as_ref().map_or(0, Bytes::len));
+            }
             Self::Offset { group, partition, committed } => {
                 sum.text(group).text(&partition.topic).fixed(4);
                 if let Some(committed) = committed {
@@ -204,6 +220,7 @@ impl GroupRecord {
 
     fn try_encode(&self) -> Result<EncodedRecord, EncodeError> {
         match self {
+            Self::Encoded(record) => Ok(record.clone()),
             Self::Offset { group, partition, committed } => {
                 let key = OffsetCommitKey {
                     group: Str::from(&**group),
@@ -255,7 +272,7 @@ impl GroupRecord {
             let value = value.map(|value| decode_reset(&token, value)).transpose()?;
             return Ok(Some(Self::Reset { group, token, value }));
         }
-        Ok(None)
+        Ok(Some(Self::Encoded(record.clone())))
     }
 }
 

@@ -168,9 +168,36 @@ pub struct MemberDescription {
     pub assignment: Bytes,
 }
 
+/// The protocol of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GroupType {
+    /// JoinGroup and SyncGroup, or only offsets.
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+    /// KIP-1071.
+    Streams,
+}
+
+impl GroupType {
+    /// The name in ListGroups.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+}
+
 /// One group in a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
+    /// Its type.
+    pub kind: GroupType,
     /// Its id.
     pub group: Arc<str>,
     /// Its protocol type; empty for a group that only stores offsets.

@@ -611,6 +611,7 @@ impl Group {
 
     pub(super) fn listed(&self) -> Listed {
         Listed {
+            kind: super::GroupType::Classic,
             group: Arc::clone(&self.id),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             state: self.state,

@@ -39,7 +39,8 @@ impl Groups {
     fn check_committer(&mut self, request: &CommitRequest) -> Result<(), GroupError> {
         let member = &request.member;
         let Some(group) = self.groups.get_mut(&request.group) else {
-            return if member.generation < 0 { Ok(()) } else { Err(GroupError::GroupIdNotFound) };
+            let may_create = member.generation < 0 && !self.is_share_group(&request.group);
+            return if may_create { Ok(()) } else { Err(GroupError::GroupIdNotFound) };
         };
         let is_anonymous = member.member_id.is_empty() && member.instance_id.is_none();
         if member.generation < 0 && (is_anonymous || group.members.is_empty()) {

@@ -189,7 +189,7 @@ impl Controller<'_> {
     ) -> Result<(), AlterConfigsError> {
         match resource {
             Resource::Topic(_) => self.settings.validate_topic(overrides)?,
-            Resource::Group(_) => config::validate_group_config(overrides)?,
+            Resource::Group(_) => self.settings.validate_group(overrides)?,
             Resource::AllBrokers => {
                 config::validate_broker_config(overrides, Scope::AllBrokers)?;
                 self.settings.with_dynamic(overrides.clone(), Properties::new())?;

@@ -19,6 +19,12 @@ pub const METADATA_VERSION: &str = "klamm.metadata.version";
 /// Kafka's feature for transactions. Level 0 disables them, 1 is the protocol of KIP-98, and 2 adds that of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
+/// Kafka's feature for the consumer group protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+
+/// Kafka's feature for streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
+
 /// The records that every build reads.
 pub(super) const LEVEL_OF_THE_FIRST: i16 = 1;
 /// [`Record::Drain`] and [`Record::Balance`].
@@ -113,6 +119,12 @@ pub enum FeatureProblem {
          unsafe downgrade disables transactions anyway"
     )]
     Transactions,
+    /// `__consumer_offsets` may hold groups of the protocol. The controller does not read that topic.
+    #[error(
+        "groups may be using this protocol; hint: check with `klamm group list` that none \
+         does, then request an unsafe downgrade"
+    )]
+    Groups,
     /// It is named twice.
     #[error("duplicate feature in the request")]
     Duplicate,
@@ -269,13 +281,10 @@ impl Controller<'_> {
             let supported = broker.supported(name).cloned();
             return Err(FeatureProblem::Broker { id, supported });
         }
-        if name == TRANSACTION_VERSION {
-            return self.update_transaction_version(level, update);
+        if name != METADATA_VERSION {
+            return self.update_optional_feature(name, level, update);
         }
-        if name == METADATA_VERSION
-            && level < LEVEL_OF_SECURITY
-            && self.image.security().records().next().is_some()
-        {
+        if level < LEVEL_OF_SECURITY && self.image.security().records().next().is_some() {
             return Err(FeatureProblem::Secured);
         }
         let tiered = self.image.topics().find(|topic| !topic.tiers.is_empty());
@@ -300,23 +309,26 @@ impl Controller<'_> {
         }
     }
 
-    fn update_transaction_version(
+    fn update_optional_feature(
         &self,
+        name: &str,
         level: i16,
         update: UpdateType,
     ) -> Result<Vec<Record>, FeatureProblem> {
-        let now = self.image.feature(TRANSACTION_VERSION).unwrap_or(0);
-        let was_used = self.image.topic(super::TRANSACTION_STATE).is_some();
+        let now = self.image.feature(name).unwrap_or(0);
+        let (topic, problem) = match name {
+            TRANSACTION_VERSION => (super::TRANSACTION_STATE, FeatureProblem::Transactions),
+            _ => (super::CONSUMER_OFFSETS, FeatureProblem::Groups),
+        };
+        let was_used = self.image.topic(topic).is_some();
         match update {
             _ if level == now => Ok(Vec::new()),
             UpdateType::Upgrade if level < now => Err(FeatureProblem::Downgrade(now)),
             UpdateType::SafeDowngrade | UpdateType::UnsafeDowngrade if level > now => {
                 Err(FeatureProblem::Upgrade(now))
             }
-            UpdateType::SafeDowngrade if level == 0 && was_used => {
-                Err(FeatureProblem::Transactions)
-            }
-            _ => Ok(vec![Record::Feature { name: TRANSACTION_VERSION.into(), level }]),
+            UpdateType::SafeDowngrade if level == 0 && was_used => Err(problem),
+            _ => Ok(vec![Record::Feature { name: name.into(), level }]),
         }
     }
 

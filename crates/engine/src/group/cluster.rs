@@ -1,0 +1,41 @@
+//! The cluster metadata that a coordinator reads.
+
+use std::fmt::Debug;
+use std::sync::{Arc, LazyLock};
+
+use config::{GroupSettings, Properties, Settings};
+
+use crate::metadata::{Image, Resource};
+
+/// An immutable snapshot of the metadata and the broker's settings.
+pub trait ClusterView: Debug + Send + Sync {
+    /// Topics, features and overrides.
+    fn image(&self) -> &Image;
+
+    /// The broker's settings.
+    fn settings(&self) -> &Settings;
+
+    /// The effective settings of a group.
+    fn group_settings(&self, group: &str) -> GroupSettings {
+        self.settings().group(&self.image().config(&Resource::Group(group.into())))
+    }
+}
+
+impl ClusterView for (Image, Settings) {
+    fn image(&self) -> &Image {
+        &self.0
+    }
+
+    fn settings(&self) -> &Settings {
+        &self.1
+    }
+}
+
+/// The view before the host provides one.
+pub(super) fn empty() -> Arc<dyn ClusterView> {
+    static EMPTY: LazyLock<Arc<dyn ClusterView>> = LazyLock::new(|| {
+        let settings = Settings::resolve(Properties::new()).expect("the defaults are valid");
+        Arc::new((Image::default(), settings))
+    });
+    Arc::clone(&EMPTY)
+}
