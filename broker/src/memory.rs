@@ -21,6 +21,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use bytes::Bytes;
 use config::BrokerConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use wire::ApiKey;
@@ -227,6 +228,20 @@ impl Allowance {
 }
 
 impl Held {
+    /// Keeps this part of the budget until `bytes` are dropped.
+    pub(crate) fn attach(self, bytes: Bytes) -> Bytes {
+        struct Charged {
+            bytes: Bytes,
+            _held: Held,
+        }
+        impl AsRef<[u8]> for Charged {
+            fn as_ref(&self) -> &[u8] {
+                &self.bytes
+            }
+        }
+        Bytes::from_owner(Charged { bytes, _held: self })
+    }
+
     /// How many bytes it is.
     pub(crate) fn bytes(&self) -> usize {
         usize::try_from(self.bytes).unwrap_or(0)

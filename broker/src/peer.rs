@@ -21,6 +21,8 @@ pub(crate) enum Purpose {
     Quorum,
     MetadataFetch,
     GroupLag,
+    /// Share state, dead letters and lag.
+    ShareGroups,
     /// Transaction markers and partition verification.
     Transactions,
 }
@@ -52,6 +54,7 @@ impl PeerConnector {
             Purpose::Quorum => format!("klamm-quorum-{node}"),
             Purpose::MetadataFetch => format!("klamm-observer-{node}"),
             Purpose::Transactions => format!("broker-{node}-txn"),
+            Purpose::ShareGroups => format!("broker-{node}-share"),
             Purpose::GroupLag => format!("broker-{node}-lag"),
         };
         let result =

@@ -166,6 +166,14 @@ codes! {
     TxnOffsetCommitResponse { [topics partitions] }
     DescribeTransactionsResponse { [transaction_states] }
     ListTransactionsResponse { [] }
+    ShareGroupHeartbeatResponse { [] }
+    ShareGroupDescribeResponse { [groups] }
+    ShareAcknowledgeResponse { [] [responses partitions] }
+    DescribeShareGroupOffsetsResponse { [groups] [groups topics partitions] }
+    AlterShareGroupOffsetsResponse { [] [responses partitions] }
+    DeleteShareGroupOffsetsResponse { [] [responses] }
+    ReadShareGroupStateResponse { [results partitions] no_throttle_time }
+    WriteShareGroupStateResponse { [results partitions] no_throttle_time }
     DescribeLogDirsResponse { [] [results] }
     DescribeConfigsResponse { [results] }
     ApiVersionsResponse { [] }
@@ -225,6 +233,14 @@ impl Codes for wire::AddPartitionsToTxnResponse {
     }
 
     throttle_time!();
+}
+
+impl Codes for wire::ShareFetchResponse {
+    fn codes(&self) -> impl Iterator<Item = i16> {
+        let partitions = self.responses.iter().flat_map(|topic| &topic.partitions);
+        once(self.error_code)
+            .chain(partitions.flat_map(|it| [it.error_code, it.acknowledge_error_code]))
+    }
 }
 
 #[cfg(test)]

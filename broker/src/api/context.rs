@@ -3,16 +3,18 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use config::Listener;
 use engine::metadata::{Broker, Topic};
+use engine::share::ShareSessions;
 use engine::{BrokerId, Now};
 use tokio::sync::mpsc;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
 use super::data::produce::Awaited;
+use super::share::SessionOwner;
 use crate::controller::ActiveController;
 use crate::controller_client::ProducerIdManager;
 use crate::log_manager::LogManager;
@@ -32,6 +34,7 @@ pub(crate) struct Apis {
     /// The budget for records in responses to consumers.
     pub(crate) fetch_memory: Allowance,
     pub(super) producer_ids: ProducerIdManager,
+    share_sessions: Mutex<ShareSessions>,
     /// Receives spans, if tracing is enabled.
     pub(crate) collector: OnceLock<mpsc::Sender<Span>>,
 }
@@ -42,8 +45,13 @@ impl Apis {
             controller,
             fetch_memory,
             producer_ids: ProducerIdManager::default(),
+            share_sessions: Mutex::default(),
             collector: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn share_sessions(&self) -> MutexGuard<'_, ShareSessions> {
+        self.share_sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -68,6 +76,8 @@ pub(crate) struct ConnectionContext {
     pub(crate) old_client: OnceCell<Client>,
     /// Producers that will begin once their topic is known here.
     pub(crate) awaited: RefCell<Awaited>,
+    /// Set by the first ShareFetch.
+    pub(super) share_sessions: OnceCell<SessionOwner>,
 }
 
 impl ConnectionContext {
@@ -89,6 +99,7 @@ impl ConnectionContext {
             client: OnceCell::new(),
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
+            share_sessions: OnceCell::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The API table, which maps each API key to its handler. `pipeline` runs the stages before the handler.
 //!
 //! A row does not compile unless its request has an authorization [`Rule`]. Produce and Fetch receive the raw frame,
-//! which they parse without copying, and authorize each partition themselves.
+//! which they parse without copying, and authorize each partition themselves. So does ShareFetch.
 
 mod answer;
 mod authorize;
@@ -15,6 +15,7 @@ mod offsets;
 mod pipeline;
 mod security;
 mod settings;
+mod share;
 mod throttle;
 mod topics;
 mod txn;
@@ -76,6 +77,7 @@ switchboard! {
     raw {
         Produce => data::produce,
         Fetch => data::fetch,
+        ShareFetch => share::share_fetch,
     }
     decoded {
         ListOffsets => data::list_offsets,
@@ -103,6 +105,12 @@ switchboard! {
         TxnOffsetCommit => txn::txn_offset_commit,
         DescribeTransactions => txn::describe_transactions,
         ListTransactions => txn::list_transactions,
+        ShareGroupHeartbeat => share::share_group_heartbeat,
+        ShareGroupDescribe => share::share_group_describe,
+        ShareAcknowledge => share::share_acknowledge,
+        DescribeShareGroupOffsets => share::describe_share_group_offsets,
+        AlterShareGroupOffsets => share::alter_share_group_offsets,
+        DeleteShareGroupOffsets => share::delete_share_group_offsets,
         DescribeLogDirs => topics::describe_log_dirs,
         DescribeConfigs => settings::describe_configs,
         ApiVersions => cluster::api_versions,
@@ -155,6 +163,8 @@ switchboard! {
         AlterPartition => cluster::alter_partition,
         AllocateProducerIds => cluster::allocate_producer_ids,
         CommitTier => cluster::commit_tier,
+        ReadShareGroupState => share::read_share_group_state,
+        WriteShareGroupState => share::write_share_group_state,
     }
 }
 

@@ -10,6 +10,7 @@ use engine::group::{
 };
 use engine::log::LogConfig;
 use engine::metadata::CONSUMER_OFFSETS;
+use engine::share::PartitionKey;
 use engine::{Now, TopicId};
 use wire::record::{HEADER_LEN, NewRecord, Record};
 
@@ -102,6 +103,14 @@ impl CoordinatorShard for Groups {
 }
 
 impl Coordinator<Groups> {
+    /// The share partitions with pending dead letters, of the groups in one partition. Empty while it is loading.
+    pub(crate) fn archiving(&self, of: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
+        let runtime = self.runtimes.borrow().get(&of).cloned();
+        runtime
+            .and_then(|it| it.look(|groups| groups.archiving_share_partitions()).ok())
+            .unwrap_or_default()
+    }
+
     /// The committed offsets of the groups in one partition. Empty while it is loading.
     pub(crate) fn progress(&self, of: PartitionId) -> Vec<Progress> {
         let runtime = self.runtimes.borrow().get(&of).cloned();

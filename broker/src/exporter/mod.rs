@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use collectors::{Chapter, Program};
 
+use crate::api::Apis;
 use crate::controller::ActiveController;
 use crate::log_manager::LogManager;
 use crate::memory::{Allowance, Governor};
@@ -31,6 +32,7 @@ pub(crate) use self::scrape::tell;
 pub(crate) struct Exporter {
     pub(crate) node: Arc<Node>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) apis: Arc<Apis>,
     pub(crate) controller: Arc<ActiveController>,
     pub(crate) logs: Arc<LogManager>,
     pub(crate) tiers: Arc<Tiers>,

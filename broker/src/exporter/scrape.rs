@@ -1,5 +1,6 @@
 //! Collects the values for one scrape.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::Now;
@@ -15,6 +16,7 @@ use super::rows::SECTIONS;
 use crate::metadata::State;
 use crate::metrics::{Metrics, OTHERS};
 use crate::quorum::Progress;
+use crate::shard::share::ShareStats;
 
 /// What there is to tell at one moment.
 pub(super) struct Scrape {
@@ -28,6 +30,7 @@ pub(super) struct Scrape {
     pub(super) quorum: Option<Progress>,
     pub(super) logs: PartitionStats,
     pub(super) topics: Vec<Topic>,
+    pub(super) share: BTreeMap<Arc<str>, ShareStats>,
     pub(super) groups: Option<Arc<GroupLag>>,
     pub(super) space: Option<Space>,
     pub(super) usage: Option<Usage>,
@@ -73,6 +76,7 @@ impl Scrape {
         let log_dir = exporter.logs.log_dir.path().to_owned();
         let look = move || (disk.space(&log_dir).ok(), tasks.usage());
         let (space, usage) = blocking(&*exporter.node.world.tasks, Pool::Read, look).await;
+        let share = share_groups(exporter).await;
         let quorum = exporter.controller.quorum.progress().await;
         let (state, now) = (exporter.node.state(), exporter.node.now());
         let controller = state.controller();
@@ -83,6 +87,7 @@ impl Scrape {
             is_controller: exporter.node.leadership().is_me,
             health,
             quorum,
+            share,
             topics: topics(&exporter.metrics, &logs),
             logs,
             groups: exporter.groups.look(now.tick),
@@ -109,4 +114,19 @@ fn topics(metrics: &Metrics, logs: &PartitionStats) -> Vec<Topic> {
             || topic.logs.segments > 0
     };
     topics.filter(is_there).collect()
+}
+
+/// The share partitions of all shards by group, with at most `klamm.metrics.groups.max` labels.
+async fn share_groups(exporter: &Exporter) -> BTreeMap<Arc<str>, ShareStats> {
+    let max =
+        usize::try_from(exporter.node.state().settings.broker.metrics_groups_max).unwrap_or(0);
+    let mut groups: BTreeMap<Arc<str>, ShareStats> = BTreeMap::new();
+    for index in 0..exporter.shards.len() {
+        let partitions = exporter.shards.shard(index).call(|shard| shard.share.stats()).await;
+        for (group, stats) in partitions.unwrap_or_default() {
+            let has_label = groups.len() < max || groups.contains_key(&group);
+            groups.entry(if has_label { group } else { OTHERS.into() }).or_default().add(stats);
+        }
+    }
+    groups
 }

@@ -100,6 +100,7 @@ impl ReadFrom {
 #[repr(align(128))]
 pub(crate) struct Counts {
     pub(crate) requests: Requests,
+    pub(crate) share: super::ShareCounts,
     /// Fetches that wait for records.
     pub(crate) fetching: Present,
     /// Produces that wait until they are committed.
@@ -138,6 +139,7 @@ impl Counts {
     pub(crate) fn new(topics: usize) -> Self {
         Self {
             requests: Requests::new(),
+            share: super::ShareCounts::default(),
             fetching: Present::default(),
             producing: Present::default(),
             copied_to_here: Counter::default(),

@@ -3,6 +3,7 @@
 mod clients;
 mod counts;
 mod flushes;
+mod share;
 mod topics;
 
 use config::BrokerConfig;
@@ -14,6 +15,7 @@ use self::topics::Topics;
 
 pub(crate) use self::clients::Client;
 pub(crate) use self::counts::{Counter, Counts, Failure, ReadFrom};
+pub(crate) use self::share::ShareCounts;
 pub(crate) use self::topics::OTHERS;
 
 /// What is counted, for all shards.

@@ -37,8 +37,13 @@ const SLOWEST_OTHERS: u32 = 256 << 10;
 const TAKEN_IN: [i16; 2] = [ApiKey::JoinGroup as i16, ApiKey::SyncGroup as i16];
 
 /// APIs whose handlers queue their work in order, so that consecutive requests can wait for disks and replicas together.
-const PIPELINED: [i16; 3] =
-    [ApiKey::Produce as i16, ApiKey::OffsetCommit as i16, ApiKey::QuorumMessage as i16];
+const PIPELINED: [i16; 5] = [
+    ApiKey::Produce as i16,
+    ApiKey::OffsetCommit as i16,
+    ApiKey::QuorumMessage as i16,
+    ApiKey::ReadShareGroupState as i16,
+    ApiKey::WriteShareGroupState as i16,
+];
 
 /// What a handler gives the connection.
 pub(crate) enum Reply {

@@ -221,6 +221,7 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         connections: Arc::clone(&server.connections),
         readiness: Arc::new(readiness),
         governor: server.governor.clone(),
+        apis: Arc::clone(&server.apis),
         fetch_memory: server.apis.fetch_memory.clone(),
         groups: Groups::default(),
         transaction_memory: builder.transaction_memory.clone(),

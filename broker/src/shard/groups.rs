@@ -9,7 +9,7 @@ use super::Shard;
 use crate::coordinator::{CoordinatorRuntime, Unavailable, partition_of};
 
 /// Turns to the coordinator of `group`, wherever it is.
-async fn turn_to<R: Send + 'static>(
+pub(super) async fn turn_to<R: Send + 'static>(
     here: &Rc<Shard>,
     group: &str,
     act: impl FnOnce(&Rc<CoordinatorRuntime<Groups>>) -> Result<R, Unavailable> + Send + 'static,

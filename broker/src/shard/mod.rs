@@ -3,6 +3,7 @@
 //! This module builds the services and passes changes of the partition table on to them.
 
 pub(crate) mod groups;
+pub(crate) mod share;
 mod thread;
 pub(crate) mod transactions;
 
@@ -17,6 +18,7 @@ use engine::group::Groups;
 use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use engine::session::{FetchSessions, SessionConfig};
 
+use self::share::SharePartitions;
 use self::transactions::TransactionServices;
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel};
@@ -90,6 +92,7 @@ impl ShardBuilder {
                 scratch: Rc::new(RefCell::new(vec![0; crate::net::SCRATCH_BYTES])),
                 sessions: RefCell::new(FetchSessions::new(sessions)),
                 news: RefCell::default(),
+                share: SharePartitions::default(),
                 router: self.shards,
                 replicas,
                 remote_log,
@@ -104,6 +107,7 @@ pub(crate) struct Shard {
     pub(crate) replicas: Rc<ReplicaManager>,
     pub(crate) coordinator: Coordinator<Groups>,
     pub(crate) transactions: TransactionServices,
+    pub(crate) share: SharePartitions,
     replication: Replication,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
@@ -143,6 +147,8 @@ impl PartitionListener for Shard {
         };
         self.replication.assign(partition, key);
         begin_behind(&self.remote_log, partition);
+        let epoch = partition.borrow().settings.place.leader_epoch;
+        self.share.follow_leadership(id, is_leader.then_some(epoch));
         match &*topic {
             CONSUMER_OFFSETS => self.coordinator.follow_leadership(id, is_leader),
             TRANSACTION_STATE => self.transactions.coordinator.follow_leadership(id, is_leader),
@@ -155,6 +161,7 @@ impl PartitionListener for Shard {
         self.replication.assign(partition, None);
         self.coordinator.follow_leadership(id, false);
         self.transactions.coordinator.follow_leadership(id, false);
+        self.share.follow_leadership(id, None);
     }
 
     fn on_truncated(&self, id: PartitionId) {

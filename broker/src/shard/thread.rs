@@ -136,6 +136,7 @@ async fn live_shard(
         }
     }
     drain(&shard, &connections, &mut inbox).await;
+    shard.share.close();
     shard.coordinator.close();
     shard.transactions.coordinator.close();
     shard.replication.close();
@@ -160,6 +161,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     ));
     spawn_local(tier::tend(Rc::clone(&shard.remote_log)));
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
+    spawn_local(super::share::resume_dead_letters(Rc::clone(shard)));
     spawn_local(Rc::clone(replicas).apply_metadata(state));
     if replicas.index == 0 {
         spawn_local(strays::tend(Arc::clone(&replicas.logs)));

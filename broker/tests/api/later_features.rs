@@ -27,9 +27,13 @@ fn only_implemented_features_are_supported_and_finalized() {
             let answer = peer.ask(hello(), version).await;
             let supported = answer.supported_features.iter().map(|it| &*it.name);
             let finalized = answer.finalized_features.iter().map(|it| &*it.name);
-            let names = ["klamm.metadata.version", "transaction.version"];
+            let names = ["klamm.metadata.version", "share.version", "transaction.version"];
             // Version 3 cannot express a feature whose lowest level is 0.
-            assert!(supported.eq(names.into_iter().take(if version < 4 { 1 } else { 2 })));
+            assert!(supported.eq(names.into_iter().take(if version < 4 {
+                1
+            } else {
+                names.len()
+            })));
             assert!(finalized.eq(names));
             assert!(!answer.zk_migration_ready);
         }
@@ -41,9 +45,11 @@ fn what_is_not_served_is_not_advertised() {
     with_broker(async |peer| {
         let answer = peer.ask(hello(), 5).await;
         let told: Vec<i16> = answer.api_keys.iter().map(|one| one.api_key).collect();
-        for later in
-            [ApiKey::ConsumerGroupHeartbeat, ApiKey::ShareFetch, ApiKey::GetTelemetrySubscriptions]
-        {
+        for later in [
+            ApiKey::ConsumerGroupHeartbeat,
+            ApiKey::WriteShareGroupState,
+            ApiKey::GetTelemetrySubscriptions,
+        ] {
             assert!(public_keys().any(|key| key == later));
             assert!(!told.contains(&later.number()), "{later}");
         }
@@ -72,7 +78,7 @@ fn a_batch_of_a_transaction_that_nobody_could_end_holds_up_no_reader() {
 }
 
 #[test]
-fn share_groups_and_what_nobody_knows_have_no_coordinator() {
+fn share_state_and_unknown_key_types_have_no_coordinator() {
     with_broker(async |peer| {
         for version in versions::<FindCoordinatorRequest>().skip(1) {
             for key_type in [2, 9] {

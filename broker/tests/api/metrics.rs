@@ -93,6 +93,10 @@ fn every_row_of_the_table_is_told() {
                     // No log is damaged.
                     "log_offline" | "log_damaged" | "stray_logs" => true,
                     "transaction_idle_seconds" | "certificate_expiry_timestamp_seconds" => true,
+                    // There is no share group.
+                    "share_in_flight_records"
+                    | "share_dead_letter_pending_records"
+                    | "share_dead_letter_failing_seconds" => true,
                     "process_start_time_seconds" => false,
                     _ => chapter.title == "Bucket" || !is_linux,
                 };

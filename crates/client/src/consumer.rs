@@ -355,7 +355,7 @@ impl Consumer {
 
 /// Unpacks batches from `next` on into `records`; gives back the offset to read next. The last batch of
 /// an answer may be cut: it comes whole with the next. Nothing is handed out if a batch is damaged.
-fn unpack(
+pub(crate) fn unpack(
     partition: &TopicPartition,
     next: i64,
     bytes: &Bytes,

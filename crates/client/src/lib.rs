@@ -24,6 +24,7 @@ pub mod membership;
 pub mod metadata;
 pub mod partitioner;
 pub mod producer;
+pub mod share;
 pub mod trace;
 pub mod transactional;
 

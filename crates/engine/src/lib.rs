@@ -20,6 +20,7 @@ pub mod replication;
 pub mod security;
 pub mod session;
 pub mod sessions;
+pub mod share;
 pub mod tier;
 pub mod txn;
 

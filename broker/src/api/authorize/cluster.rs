@@ -24,6 +24,10 @@ open!(ApiVersionsRequest, SaslHandshakeRequest, SaslAuthenticateRequest, Describ
 open!(MetadataRequest, DescribeTopicPartitionsRequest);
 // Its handler checks groups and topics, after it has converted the layouts of all versions into one.
 open!(OffsetFetchRequest);
+// Their handlers check groups and topics, which may come from a session or from the group's state.
+open!(ShareAcknowledgeRequest, ShareGroupDescribeRequest, DescribeShareGroupOffsetsRequest);
+// Their handlers require a broker. The responses have no top-level error code.
+open!(ReadShareGroupStateRequest, WriteShareGroupStateRequest);
 
 /// APIs that only brokers may use.
 macro_rules! brokers {

@@ -7,6 +7,7 @@ mod access;
 mod cluster;
 mod groups;
 mod partitions;
+mod share;
 mod topics;
 mod transactions;
 

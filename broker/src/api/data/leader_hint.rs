@@ -10,19 +10,19 @@ use super::super::context::{RequestContext, topic_by};
 use super::super::number;
 
 /// Who leads, and under which epoch.
-pub(super) struct Hint {
-    pub(super) leader: i32,
-    pub(super) epoch: i32,
+pub(in crate::api) struct Hint {
+    pub(in crate::api) leader: i32,
+    pub(in crate::api) epoch: i32,
 }
 
 /// The leaders that one answer names, each with its address.
 #[derive(Default)]
-pub(super) struct Leaders(BTreeMap<i32, (Str, i32)>);
+pub(in crate::api) struct Leaders(BTreeMap<i32, (Str, i32)>);
 
 impl Leaders {
     /// Who leads a partition that was refused with `error_code`, if it was for that and somebody else is
     /// known to lead.
-    pub(super) fn hint(
+    pub(in crate::api) fn hint(
         &mut self,
         call: &RequestContext,
         (name, id, index): (&str, Uuid, i32),
@@ -43,7 +43,7 @@ impl Leaders {
     }
 
     /// Their addresses: id, host, port.
-    pub(super) fn endpoints(self) -> impl Iterator<Item = (i32, Str, i32)> {
+    pub(in crate::api) fn endpoints(self) -> impl Iterator<Item = (i32, Str, i32)> {
         self.0.into_iter().map(|(id, (host, port))| (id, host, port))
     }
 }

@@ -4,7 +4,7 @@ pub(super) mod delete_records;
 pub(super) mod describe_producers;
 pub(super) mod fetch;
 mod fetch_request;
-mod leader_hint;
+pub(super) mod leader_hint;
 pub(super) mod list_offsets;
 pub(super) mod list_timestamps;
 pub(super) mod offset_for_leader_epoch;

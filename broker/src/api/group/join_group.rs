@@ -94,7 +94,7 @@ fn protocol_name(name: Option<Str>, version: i16) -> Option<Str> {
 }
 
 /// As Java prints an address, which is what tools show and parse.
-fn java_address(address: IpAddr) -> String {
+pub(in crate::api) fn java_address(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => format!("/{address}"),
         IpAddr::V6(address) => {

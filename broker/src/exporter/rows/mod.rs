@@ -15,6 +15,7 @@ mod process;
 mod replication;
 mod requests;
 mod security;
+mod share;
 mod storage;
 mod topics;
 mod transactions;
@@ -41,6 +42,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Replication", rows: replication::ROWS },
     Section { title: "Cluster", rows: cluster::ROWS },
     Section { title: "Consumer groups", rows: groups::ROWS },
+    Section { title: "Share groups", rows: share::ROWS },
     Section { title: "Transactions", rows: transactions::ROWS },
     Section { title: "Storage", rows: storage::ROWS },
     Section { title: "Bucket", rows: bucket::ROWS },

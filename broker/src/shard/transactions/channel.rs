@@ -144,6 +144,6 @@ async fn drain<T: Batched>(destination: Rc<RefCell<Destination<T>>>, mut peer: P
     destination.idle.extend(peer.connection);
 }
 
-pub(super) fn leader_of(node: &Node, id: PartitionId) -> Option<BrokerId> {
+pub(in crate::shard) fn leader_of(node: &Node, id: PartitionId) -> Option<BrokerId> {
     node.state().image.topic_by_id(id.topic)?.partition(id.index)?.leader
 }

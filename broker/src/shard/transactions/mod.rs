@@ -26,6 +26,7 @@ use crate::replica_manager::ReplicaManager;
 use crate::tier::Tiers;
 
 pub(crate) use self::add_partitions::add_partitions;
+pub(super) use self::channel::leader_of;
 pub(crate) use self::markers::write_marker;
 pub(crate) use self::verification::{Writer, append, commit_offsets};
 

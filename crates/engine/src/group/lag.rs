@@ -39,6 +39,8 @@ pub struct Position {
     pub topic_id: TopicId,
     /// The next offset that the group reads.
     pub offset: Offset,
+    /// How many later offsets a share group has completed.
+    pub completed: i64,
 }
 
 /// What a log has for who reads it.
@@ -89,7 +91,11 @@ impl Position {
     /// The lag; the first record from [`Position::unread`] on was written at `written_at_ms`.
     pub fn lag(&self, log: Readable, written_at_ms: Option<i64>) -> Lag {
         let missed = log.start.saturating_sub(self.offset.max(0)).max(0);
-        Lag { records: log.end - self.offset, missed, unread_since_ms: written_at_ms }
+        Lag {
+            records: log.end - self.offset - self.completed,
+            missed,
+            unread_since_ms: written_at_ms,
+        }
     }
 
     /// The lag if the log holds only transaction markers from [`Position::unread`] on. Many clients never commit those.
@@ -116,7 +122,11 @@ impl Progress {
 impl Groups {
     /// How far each group has come.
     pub fn progress(&self) -> Vec<Progress> {
-        self.groups.values().map(|group| group.progress(self.offsets.of(&group.id))).collect()
+        self.groups
+            .values()
+            .map(|group| group.progress(self.offsets.of(&group.id)))
+            .chain(self.share.progress(&*self.cluster))
+            .collect()
     }
 }
 
@@ -126,6 +136,7 @@ impl Group {
             partition: partition.clone(),
             topic_id: committed.topic_id,
             offset: committed.offset,
+            completed: 0,
         });
         Progress {
             group: Arc::clone(&self.id),
@@ -147,7 +158,7 @@ mod tests {
 
     fn at(topic: &str, index: i32, offset: Offset) -> Position {
         let partition = TopicPartition::new(topic, index);
-        Position { partition, topic_id: TopicId::ZERO, offset }
+        Position { partition, topic_id: TopicId::ZERO, offset, completed: 0 }
     }
 
     #[test]

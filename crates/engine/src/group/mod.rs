@@ -57,6 +57,8 @@ pub use request::{
     ResetTarget, SyncRequest,
 };
 
+pub use share::{ShareGroup, ShareStep};
+
 use self::expire::Tombstones;
 use self::offset_store::OffsetStore;
 use self::records::{GroupRecord, GroupSnapshot};
@@ -138,6 +140,7 @@ pub struct Groups {
     /// What members of all groups take in memory.
     member_bytes: usize,
     offsets: OffsetStore,
+    share: share::ShareGroups,
 }
 
 impl Groups {
@@ -151,6 +154,7 @@ impl Groups {
             timers: BTreeSet::new(),
             member_bytes: 0,
             offsets: OffsetStore::default(),
+            share: share::ShareGroups::default(),
         }
     }
 
@@ -167,6 +171,9 @@ impl Groups {
     /// # Errors
     /// When key or value do not decode; the state is unchanged and loading may go on.
     pub fn apply(&mut self, record: &EncodedRecord) -> Result<(), RecordError> {
+        if self.share.replay(record)? {
+            return Ok(());
+        }
         match GroupRecord::decode(record)? {
             Some(GroupRecord::Group { group, value: Some(stored) }) => self.restore(&group, stored),
             Some(record) => self.write(record),
@@ -177,6 +184,7 @@ impl Groups {
 
     /// The log is read: starts the timers of the restored members.
     pub fn loaded(&mut self, now: Now) -> Effects {
+        self.share.restart_sessions(&*self.cluster, now);
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         let mut records = Vec::new();
         let mut replies = Vec::new();
@@ -191,6 +199,9 @@ impl Groups {
     /// Takes a request. The reply to `token` is in these effects or, for parked joins and syncs, in
     /// the effects of a later call.
     pub fn step(&mut self, token: Token, request: Request, now: Now) -> Effects {
+        if let Some(effects) = self.administer_share_group(token, &request, now) {
+            return effects;
+        }
         let (reply, (records, mut replies)) = match request {
             Request::Join(request) => (None, self.join(token, &request, now)),
             Request::Sync(request) => self.sync(token, request, now),
@@ -232,11 +243,14 @@ impl Groups {
     /// When [`Groups::tick`] should be called next, in monotonic time. Ticking early or late is
     /// harmless (late ticks delay timeouts).
     pub fn next_deadline(&self) -> Option<Duration> {
-        self.timers.first().map(|(at, _)| *at)
+        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.share.deadline).min()
     }
 
     /// Lets time pass: session, rebalance and sync timeouts, the initial delay.
     pub fn tick(&mut self, now: Now) -> Effects {
+        if let Some(effects) = self.expire_share_members(now) {
+            return effects;
+        }
         let mut records = Vec::new();
         let mut replies = Vec::new();
         let due: Vec<_> = self.timers.iter().take_while(|(at, _)| *at <= now.tick).collect();
@@ -256,6 +270,7 @@ impl Groups {
     /// Has time stand still after the fact: for `pause` until now nothing could be written, and members may have been
     /// refused. Nobody is dropped for that. Call it before anything else once the log takes records again.
     pub fn put_off(&mut self, pause: Duration, now: Now) {
+        self.share.restart_sessions(&*self.cluster, now);
         let ids: Vec<_> = self.timers.iter().map(|(_, id)| Arc::clone(id)).collect();
         for id in ids {
             self.touch(&id, now, |group, step| group.put_off(pause, step.now));
@@ -281,6 +296,9 @@ impl Groups {
     /// Removes the offsets of deleted topics. When it returns `true`, call it again with the same
     /// topics.
     pub fn topics_deleted(&mut self, topics: &[(Arc<str>, TopicId)]) -> (Effects, bool) {
+        if let Some(effects) = self.remove_share_topics(topics) {
+            return (effects, true);
+        }
         let mut out = Tombstones::new(&self.config);
         for group in self.groups.values() {
             let offsets = self.offsets.including_pending(&group.id);
@@ -299,12 +317,12 @@ impl Groups {
 
     /// All groups. The host filters by state and type.
     pub fn list(&self) -> Vec<Listed> {
-        self.groups.values().map(Group::listed).collect()
+        self.groups.values().map(Group::listed).chain(self.share.list()).collect()
     }
 
     /// What members take in memory with what they have brought and were given, about.
     pub fn member_bytes(&self) -> usize {
-        self.member_bytes
+        self.member_bytes + self.share.bytes
     }
 
     /// Ends this coordinator: the tokens of all parked requests, to be answered `NOT_COORDINATOR`.
@@ -397,7 +415,7 @@ impl Groups {
             return (Ok(done), Gathered::default());
         }
         if group.is_none() {
-            if request.must_exist || self.is_share_group(&request.group) {
+            if request.must_exist {
                 return (Err(GroupError::GroupIdNotFound), Gathered::default());
             }
             let mut step = self.new_step(now);

@@ -407,7 +407,7 @@ fn decode_group(mut value: Reader) -> Result<GroupSnapshot, RecordError> {
 /// The least bytes of one move: an empty topic name and the numbers.
 const MOVE_MIN_BYTES: usize = 2 + 4 + 8 + 4 + 8 + 1;
 
-fn encode_reset(reset: &Reset) -> Result<Bytes, EncodeError> {
+pub(super) fn encode_reset(reset: &Reset) -> Result<Bytes, EncodeError> {
     let mut w = Writer::new();
     w.i16(RESET_VALUE);
     w.i32(reset.generation);
@@ -424,7 +424,7 @@ fn encode_reset(reset: &Reset) -> Result<Bytes, EncodeError> {
     Ok(w.into_bytes())
 }
 
-fn decode_reset(token: &Arc<str>, mut r: Reader) -> Result<Reset, RecordError> {
+pub(super) fn decode_reset(token: &Arc<str>, mut r: Reader) -> Result<Reset, RecordError> {
     let version = r.i16()?;
     if version != RESET_VALUE {
         return Err(RecordError(format!("unsupported offset reset journal version {version}")));

@@ -25,6 +25,8 @@ pub enum Reply {
     DeleteGroup(Result<(), GroupError>),
     /// ResetGroupOffsets.
     Reset(Result<ResetReply, GroupError>),
+    /// The result of [`Groups::share_step`](super::Groups::share_step) may be sent.
+    Share,
 }
 
 /// JoinGroup. On an error, `generation` is -1 and all but `member_id` is empty.

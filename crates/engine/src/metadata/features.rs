@@ -25,6 +25,9 @@ pub const GROUP_VERSION: &str = "group.version";
 /// Kafka's feature for streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
+/// Kafka's feature for share groups. Level 1 enables them (KIP-932), and 2 adds dead-letter topics (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+
 /// The records that every build reads.
 pub(super) const LEVEL_OF_THE_FIRST: i16 = 1;
 /// [`Record::Drain`] and [`Record::Balance`].
@@ -46,6 +49,7 @@ pub struct Feature {
 /// All features that this build knows.
 pub const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_SECURITY },
+    Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
 ];
 

@@ -1,0 +1,36 @@
+//! Rules of the share group APIs.
+
+use wire::acl::Operation::{Delete, Describe, Read};
+use wire::acl::ResourceType::{Group, Topic};
+
+use super::{GROUP_DENIED, Rule, TOPIC_DENIED, Verdict, each, require};
+use crate::api::context::RequestContext;
+
+impl Rule for wire::ShareGroupHeartbeatRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        let denied = |error_code| Self::Response { error_code, ..Default::default() };
+        require(call.allows(Read, Group, &self.group_id), || denied(GROUP_DENIED))?;
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        require(topics.all(|name| call.allows(Describe, Topic, name)), || denied(TOPIC_DENIED))
+    }
+}
+
+/// APIs that change offsets. Their handlers also require Read on each topic.
+macro_rules! offsets {
+    ($($request:ident: $operation:ident),*) => {$(
+        impl Rule for wire::$request {
+            fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+                require(call.allows($operation, Group, &self.group_id), || Self::Response {
+                    error_code: GROUP_DENIED,
+                    ..Default::default()
+                })
+            }
+
+            fn changes(&self) -> Vec<String> {
+                each(&self.topics, |it| format!("group {}, topic {}", self.group_id, it.topic_name))
+            }
+        }
+    )*};
+}
+
+offsets!(AlterShareGroupOffsetsRequest: Read, DeleteShareGroupOffsetsRequest: Delete);

@@ -1,0 +1,54 @@
+//! Answers ApiKey 91, AlterShareGroupOffsets: sets start offsets of an empty group, and discards its in-flight state.
+
+use std::collections::BTreeMap;
+
+use engine::share::ShareError;
+use wire::acl::{Operation, ResourceType};
+use wire::alter_share_group_offsets::response::{
+    AlterShareGroupOffsetsResponsePartition as PartitionResponse,
+    AlterShareGroupOffsetsResponseTopic as TopicResponse,
+};
+use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorCode, Uuid};
+
+use super::split;
+use crate::api::context::RequestContext;
+use crate::shard::share::coordinate;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: AlterShareGroupOffsetsRequest,
+) -> AlterShareGroupOffsetsResponse {
+    let (state, mut offsets, mut responses) = (call.state(), BTreeMap::new(), Vec::new());
+    for requested in request.topics {
+        let is_allowed = call.allows(Operation::Read, ResourceType::Topic, &requested.topic_name);
+        let topic = state.image.topic(&requested.topic_name).filter(|_| is_allowed);
+        let topic_id = topic.map_or(Uuid::ZERO, |it| it.id);
+        let partitions = requested.partitions.iter().map(|it| {
+            let (_, error_code, error_message) =
+                split(match topic.and_then(|topic| topic.partition(it.partition_index)) {
+                    None if is_allowed => Err(ErrorCode::UnknownTopicOrPartition.into()),
+                    None => Err(ErrorCode::TopicAuthorizationFailed.into()),
+                    Some(_) if it.start_offset < 0 => {
+                        Err(ShareError::invalid("the start offset must not be negative"))
+                    }
+                    Some(_) => Ok(offsets.insert((topic_id, it.partition_index), it.start_offset)),
+                });
+            PartitionResponse {
+                partition_index: it.partition_index,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        });
+        responses.push(TopicResponse {
+            partitions: partitions.collect(),
+            topic_name: requested.topic_name,
+            topic_id,
+            ..Default::default()
+        });
+    }
+    let result =
+        coordinate(call.shard(), &request.group_id, move |step| step.alter_offsets(&offsets));
+    let (responses, error_code, error_message) = split(result.await.map(|()| responses));
+    AlterShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
+}

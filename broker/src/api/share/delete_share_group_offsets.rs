@@ -1,0 +1,51 @@
+//! Answers ApiKey 92, DeleteShareGroupOffsets: removes an empty group's state for some topics.
+
+use engine::share::ShareError;
+use wire::acl::{Operation, ResourceType};
+use wire::delete_share_group_offsets::response::DeleteShareGroupOffsetsResponseTopic as TopicResponse;
+use wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, ErrorCode};
+
+use super::split;
+use crate::api::context::RequestContext;
+use crate::shard::share::coordinate;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DeleteShareGroupOffsetsRequest,
+) -> DeleteShareGroupOffsetsResponse {
+    let (responses, error_code, error_message) = split(delete(&call, request).await);
+    DeleteShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
+}
+
+async fn delete(
+    call: &RequestContext,
+    request: DeleteShareGroupOffsetsRequest,
+) -> Result<Vec<TopicResponse>, ShareError> {
+    let state = call.state();
+    let resolve = |name: &str| match call.allows(Operation::Read, ResourceType::Topic, name) {
+        true => state.image.topic(name).map(|it| it.id).ok_or(ErrorCode::UnknownTopicOrPartition),
+        false => Err(ErrorCode::TopicAuthorizationFailed),
+    };
+    let resolved: Vec<_> = request.topics.iter().map(|it| resolve(&it.topic_name)).collect();
+    let ids = resolved.iter().flatten().copied().collect();
+    let deleted =
+        coordinate(call.shard(), &request.group_id, move |step| step.delete_offsets(&ids)).await?;
+    let topics = request.topics.into_iter().zip(resolved).map(|(topic, id)| {
+        let (topic_id, error_code, error_message) = split(match id {
+            Ok(id) if deleted.contains(&id) => Ok(id),
+            Ok(_) => Err(ShareError::new(
+                ErrorCode::UnknownTopicOrPartition,
+                "the group has no offsets for the topic",
+            )),
+            Err(code) => Err(code.into()),
+        });
+        TopicResponse {
+            topic_name: topic.topic_name,
+            topic_id,
+            error_code,
+            error_message,
+            ..Default::default()
+        }
+    });
+    Ok(topics.collect())
+}

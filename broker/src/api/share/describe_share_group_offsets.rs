@@ -1,0 +1,168 @@
+//! Answers ApiKey 90, DescribeShareGroupOffsets: start offsets, and the lag (KIP-1226) if the leader can be reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::Offset;
+use engine::group::Position;
+use engine::share::ShareError;
+use futures_util::future::join_all;
+use wire::acl::Operation::Describe;
+use wire::acl::ResourceType::{Group, Topic};
+use wire::describe_share_group_offsets::request::DescribeShareGroupOffsetsRequestGroup as GroupRequest;
+use wire::describe_share_group_offsets::response::{
+    DescribeShareGroupOffsetsResponseGroup as GroupResponse,
+    DescribeShareGroupOffsetsResponsePartition as PartitionResponse,
+    DescribeShareGroupOffsetsResponseTopic as TopicResponse,
+};
+use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
+use wire::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ErrorCode,
+    ListOffsetsRequest, Str, Uuid,
+};
+
+use super::split;
+use crate::api::context::RequestContext;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::shard::groups::look;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsResponse {
+    let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
+    for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
+        let (topics, error_code, error_message) = split(describe(&call, &group).await);
+        groups.push(GroupResponse {
+            group_id: group.group_id,
+            topics,
+            error_code,
+            error_message,
+            ..Default::default()
+        });
+    }
+    DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
+}
+
+async fn describe(
+    call: &RequestContext,
+    request: &GroupRequest,
+) -> Result<Vec<TopicResponse>, ShareError> {
+    if !call.allows(Describe, Group, &request.group_id) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    let (state, id) = (call.state(), request.group_id.clone());
+    // As in Kafka, a missing group has no offsets.
+    let positions = look(call.shard(), &request.group_id, move |groups| {
+        groups.share_group(&id).iter().flat_map(|it| it.positions(&state.image)).collect()
+    });
+    let positions: Vec<Position> = positions.await.map_err(|it| it.code())?;
+    let by_topic: BTreeMap<&str, &[Position]> = positions
+        .chunk_by(|a, b| a.topic_id == b.topic_id)
+        .map(|all| (&*all[0].partition.topic, all))
+        .collect();
+    let wanted: Vec<(&str, Vec<i32>)> = match &request.topics {
+        Some(topics) => topics.iter().map(|it| (&*it.topic_name, it.partitions.clone())).collect(),
+        None => {
+            let visible =
+                by_topic.iter().filter(|(name, _)| call.would_allow(Describe, Topic, name));
+            visible.map(|(name, all)| (*name, (0..all.len() as i32).collect())).collect()
+        }
+    };
+    let ends =
+        if call.version >= 1 { end_offsets(call, &positions).await } else { BTreeMap::new() };
+    let state = call.state();
+    let topics = wanted.into_iter().map(|(name, indexes)| {
+        let is_allowed = call.allows(Describe, Topic, name);
+        let topic = state.image.topic(name).filter(|_| is_allowed);
+        let partitions = indexes.into_iter().map(|index| {
+            let position =
+                topic.and_then(|_| by_topic.get(name)?.get(usize::try_from(index).ok()?));
+            let lag = position
+                .and_then(|it| Some((ends.get(&id_of(it))? - it.offset - it.completed).max(0)));
+            PartitionResponse {
+                partition_index: index,
+                start_offset: position.map_or(-1, |it| it.offset),
+                leader_epoch: topic
+                    .and_then(|it| it.partition(index))
+                    .map_or(-1, |it| it.leader_epoch.0),
+                lag: lag.unwrap_or(-1),
+                error_code: if is_allowed {
+                    0
+                } else {
+                    ErrorCode::TopicAuthorizationFailed.number()
+                },
+                ..Default::default()
+            }
+        });
+        TopicResponse {
+            topic_name: Str::from(name),
+            topic_id: topic.map_or(Uuid::ZERO, |it| it.id),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    Ok(topics.collect())
+}
+
+fn id_of(position: &Position) -> PartitionId {
+    PartitionId { topic: position.topic_id, index: position.partition.partition }
+}
+
+/// The high watermarks of the partitions that have a start offset.
+async fn end_offsets(
+    call: &RequestContext,
+    positions: &[Position],
+) -> BTreeMap<PartitionId, Offset> {
+    let (state, mut ends) = (call.state(), BTreeMap::new());
+    let mut by_leader: BTreeMap<_, Vec<&Position>> = BTreeMap::new();
+    for position in positions.iter().filter(|it| it.offset >= 0) {
+        let partition =
+            state.image.partition(&position.partition.topic, position.partition.partition);
+        by_leader.entry(partition.and_then(|it| it.leader)).or_default().push(position);
+    }
+    for id in by_leader.remove(&Some(call.node().id)).into_iter().flatten().map(id_of) {
+        let end = call.shard().on_owner(id, move |shard| {
+            let replica = shard.led_log(id).ok()?;
+            let replica = replica.borrow();
+            replica.knows_watermark().then(|| (id, replica.log.state().high_watermark()))
+        });
+        ends.extend(end.await.flatten());
+    }
+    ends.extend(join_all(by_leader.values().map(|led| ask_leader(call, led))).await.concat());
+    ends
+}
+
+async fn ask_leader(call: &RequestContext, led: &[&Position]) -> Vec<(PartitionId, Offset)> {
+    let latest = |it: &&Position| ListOffsetsPartition {
+        partition_index: it.partition.partition,
+        timestamp: -1,
+        ..Default::default()
+    };
+    let topics = led.chunk_by(|a, b| a.topic_id == b.topic_id).map(|all| ListOffsetsTopic {
+        name: Str::from(&*all[0].partition.topic),
+        partitions: all.iter().map(latest).collect(),
+        ..Default::default()
+    });
+    let request =
+        ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
+    let response = call
+        .shard()
+        .share
+        .peers
+        .ask(call.node(), id_of(led[0]), &request)
+        .await
+        .unwrap_or_default();
+    let state = call.state();
+    let topics = response
+        .topics
+        .iter()
+        .filter_map(|it| Some((state.image.topic(&it.name)?.id, &it.partitions)));
+    let ends = topics.flat_map(|(topic, partitions)| {
+        partitions
+            .iter()
+            .filter(|it| it.error_code == 0)
+            .map(move |it| (PartitionId { topic, index: it.partition_index }, it.offset))
+    });
+    ends.collect()
+}

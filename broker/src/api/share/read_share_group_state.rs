@@ -1,0 +1,49 @@
+//! Answers ApiKey 84, ReadShareGroupState: a partition leader claims a snapshot. The state epoch is its version.
+
+use engine::LeaderEpoch;
+use wire::read_share_group_state::response::{PartitionResult, ReadStateResult, StateBatch};
+use wire::{ErrorCode, ReadShareGroupStateRequest, ReadShareGroupStateResponse};
+
+use super::split;
+use crate::api::context::RequestContext;
+use crate::shard::share::coordinate;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ReadShareGroupStateRequest,
+) -> ReadShareGroupStateResponse {
+    let (is_broker, mut results) = (call.is_broker(), Vec::new());
+    for topic in request.topics {
+        let mut result = ReadStateResult { topic_id: topic.topic_id, ..Default::default() };
+        for it in topic.partitions {
+            let (key, epoch) = ((topic.topic_id, it.partition), LeaderEpoch(it.leader_epoch));
+            let ((state_epoch, snapshot), error_code, error_message) = split(match is_broker {
+                true => {
+                    coordinate(call.shard(), &request.group_id, move |step| step.claim(key, epoch))
+                        .await
+                }
+                false => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+            });
+            let batches = snapshot.rows().map(
+                |(first_offset, last_offset, delivery_state, delivery_count)| StateBatch {
+                    first_offset,
+                    last_offset,
+                    delivery_state,
+                    delivery_count,
+                    ..Default::default()
+                },
+            );
+            result.partitions.push(PartitionResult {
+                partition: it.partition,
+                error_code,
+                error_message,
+                state_epoch,
+                start_offset: snapshot.start().unwrap_or(-1),
+                state_batches: batches.collect(),
+                ..Default::default()
+            });
+        }
+        results.push(result);
+    }
+    ReadShareGroupStateResponse { results, ..Default::default() }
+}

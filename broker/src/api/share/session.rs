@@ -1,0 +1,137 @@
+//! What ShareFetch and ShareAcknowledge have in common: sessions, access to partitions, and acknowledgements.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::group::ClusterView;
+use engine::share::{
+    Acknowledgements, PartitionKey, SessionKey, ShareError, check_enabled, check_id,
+};
+use wire::acl::{Operation, ResourceType};
+use wire::{ErrorCode, Str};
+
+use crate::api::context::{Apis, RequestContext};
+use crate::ids::PartitionId;
+use crate::router::Router;
+use crate::shard::Shard;
+use crate::shard::share::{Stored, WRITE_TIMEOUT};
+
+/// A result for each partition of a request.
+pub(super) type ByPartition<T> = BTreeMap<PartitionKey, Result<T, ShareError>>;
+
+/// Closes a connection's sessions and releases their locks when it is dropped.
+pub(in crate::api) struct SessionOwner {
+    pub(super) connection: u64,
+    apis: Arc<Apis>,
+    shards: Router<Shard>,
+}
+
+impl SessionOwner {
+    pub(super) fn of(call: &RequestContext) -> &Self {
+        call.context.share_sessions.get_or_init(|| Self {
+            connection: call.context.apis.share_sessions().connect(),
+            apis: Arc::clone(&call.context.apis),
+            shards: call.shard().router.clone(),
+        })
+    }
+}
+
+impl Drop for SessionOwner {
+    fn drop(&mut self) {
+        for session in self.apis.share_sessions().disconnect(self.connection) {
+            release(&self.shards, &session);
+        }
+    }
+}
+
+pub(super) fn release(shards: &Router<Shard>, session: &SessionKey) {
+    for index in 0..shards.len() {
+        let session = session.clone();
+        shards.shard(index).send(Box::new(move |shard| shard.share.release(&session)));
+    }
+}
+
+/// Validates and authorizes the ids of a request.
+pub(super) fn identify(
+    call: &RequestContext,
+    group: Option<&Str>,
+    member: Option<&Str>,
+) -> Result<SessionKey, ShareError> {
+    let [group, member] = [group, member].map(|it| it.map_or("", Str::as_str));
+    check_enabled(&call.state().image)?;
+    if !call.allows(Operation::Read, ResourceType::Group, group) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    check_id("group id", group)?;
+    check_id("member id", member)?;
+    Ok(SessionKey { group: group.into(), member: member.into() })
+}
+
+pub(super) fn lock_timeout_ms(call: &RequestContext, session: &SessionKey) -> i32 {
+    call.state().group_settings(&session.group).share_record_lock_duration_ms
+}
+
+/// Runs before every use of a partition, so ACL changes apply to open sessions.
+pub(super) fn resolve(
+    call: &RequestContext,
+    (topic, index): PartitionKey,
+) -> Result<PartitionId, ErrorCode> {
+    let state = call.state();
+    let known = state.image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+    if !call.allows(Operation::Read, ResourceType::Topic, &known.name) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    known
+        .partition(index)
+        .map(|_| PartitionId { topic, index })
+        .ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+/// Applies acknowledgements in memory. A partition that is acknowledged twice gets an error.
+pub(super) async fn acknowledge(
+    call: &RequestContext,
+    session: &SessionKey,
+    partitions: impl Iterator<Item = (PartitionKey, Result<Acknowledgements, ShareError>)>,
+) -> ByPartition<Stored> {
+    let mut distinct = ByPartition::new();
+    for (key, acks) in
+        partitions.filter(|(_, acks)| !acks.as_ref().is_ok_and(Acknowledgements::is_empty))
+    {
+        let duplicate =
+            |it: &mut _| *it = Err(ShareError::invalid("duplicate partition in the request"));
+        distinct.entry(key).and_modify(duplicate).or_insert(acks);
+    }
+    let mut applied = ByPartition::new();
+    for (key, acks) in distinct {
+        let result = async {
+            let (id, acks, session) = (resolve(call, key)?, acks?, session.clone());
+            let result =
+                call.shard().on_owner(id, move |shard| shard.acknowledge(id, &session, &acks));
+            result.await.ok_or(ErrorCode::NotLeaderOrFollower)?
+        };
+        applied.insert(key, result.await);
+    }
+    applied
+}
+
+/// Waits until acknowledgements are stored. After a timeout or a change of leader they may still take effect.
+pub(super) async fn confirm(
+    call: &RequestContext,
+    applied: ByPartition<Stored>,
+) -> ByPartition<()> {
+    let mut confirmed = ByPartition::new();
+    for (key, stored) in applied {
+        let result = match stored {
+            Err(error) => Err(error),
+            Ok(stored) => tokio::select! {
+                biased;
+                result = stored => result.map_err(|_| ErrorCode::NotLeaderOrFollower.into()),
+                () = call.node().world.clock.sleep_until(call.began + WRITE_TIMEOUT) => {
+                    Err(ErrorCode::RequestTimedOut.into())
+                }
+            },
+        };
+        confirmed.insert(key, result);
+    }
+    confirmed
+}

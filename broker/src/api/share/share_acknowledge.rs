@@ -1,0 +1,77 @@
+//! Answers ApiKey 79, ShareAcknowledge: accepts, releases, rejects or renews acquired records.
+
+use engine::share::{Acknowledgements, CLOSE_EPOCH, ShareError};
+use wire::share_acknowledge::response::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
+};
+use wire::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+
+use super::{session, split};
+use crate::api::context::RequestContext;
+use crate::api::data::leader_hint::Leaders;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ShareAcknowledgeRequest,
+) -> ShareAcknowledgeResponse {
+    let (response, error_code, error_message) = split(acknowledge(&call, &request).await);
+    ShareAcknowledgeResponse { error_code, error_message, ..response }
+}
+
+async fn acknowledge(
+    call: &RequestContext,
+    request: &ShareAcknowledgeRequest,
+) -> Result<ShareAcknowledgeResponse, ShareError> {
+    let key = session::identify(call, request.group_id.as_ref(), request.member_id.as_ref())?;
+    call.context.apis.share_sessions().advance(&key, request.share_session_epoch)?;
+    let acks = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let batches = partition
+                .acknowledgement_batches
+                .iter()
+                .map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
+            (
+                (topic.topic_id, partition.partition_index),
+                Acknowledgements::parse(batches, request.is_renew_ack),
+            )
+        })
+    });
+    let applied = session::acknowledge(call, &key, acks).await;
+    if request.share_session_epoch == CLOSE_EPOCH {
+        session::release(&call.shard().router, &key);
+    }
+    let results = session::confirm(call, applied).await;
+
+    let (mut response, mut leaders) = (ShareAcknowledgeResponse::default(), Leaders::default());
+    for topic in &request.topics {
+        let topic_id = topic.topic_id;
+        let partitions = topic.partitions.iter().map(|it| {
+            let partition_index = it.partition_index;
+            let ((), error_code, error_message) =
+                split(results.get(&(topic_id, partition_index)).cloned().unwrap_or(Ok(())));
+            let hint = leaders.hint(call, ("", topic_id, partition_index), error_code);
+            let (leader_id, leader_epoch) = hint.map_or((-1, -1), |it| (it.leader, it.epoch));
+            let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            PartitionData {
+                partition_index,
+                error_code,
+                error_message,
+                current_leader,
+                ..Default::default()
+            }
+        });
+        response.responses.push(ShareAcknowledgeTopicResponse {
+            topic_id,
+            partitions: partitions.collect(),
+            ..Default::default()
+        });
+    }
+    response.node_endpoints = leaders
+        .endpoints()
+        .map(|(node_id, host, port)| NodeEndpoint { node_id, host, port, ..Default::default() })
+        .collect();
+    if call.version >= 2 {
+        response.acquisition_lock_timeout_ms = session::lock_timeout_ms(call, &key);
+    }
+    Ok(response)
+}

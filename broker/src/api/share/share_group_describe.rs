@@ -1,0 +1,50 @@
+//! Answers ApiKey 77, ShareGroupDescribe: members and their assignments.
+
+use std::collections::BTreeSet;
+
+use engine::share::ShareError;
+use wire::acl::Operation::Describe;
+use wire::acl::ResourceType::{Group, Topic};
+use wire::share_group_describe::response::DescribedGroup;
+use wire::{ErrorCode, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
+
+use super::split;
+use crate::api::context::RequestContext;
+use crate::errors::KafkaCode;
+use crate::shard::groups::look;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: ShareGroupDescribeRequest,
+) -> ShareGroupDescribeResponse {
+    let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
+    for group_id in request.group_ids.into_iter().filter(|id| seen.insert(id.clone())) {
+        let (group, error_code, error_message) = split(describe(&call, &group_id).await);
+        let is_requested = request.include_authorized_operations && error_code == 0;
+        let authorized_operations = call.authorized_operations(is_requested, Group, &group_id);
+        groups.push(DescribedGroup {
+            group_id,
+            error_code,
+            error_message,
+            authorized_operations,
+            ..group
+        });
+    }
+    ShareGroupDescribeResponse { groups, ..Default::default() }
+}
+
+async fn describe(call: &RequestContext, id: &Str) -> Result<DescribedGroup, ShareError> {
+    if !call.allows(Describe, Group, id) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    let (state, owned) = (call.state(), id.clone());
+    let group = look(call.shard(), id, move |groups| {
+        groups.share_group(&owned).map(|it| it.describe(&state.image))
+    });
+    let group = group.await.map_err(|it| it.code())??;
+    let mut topics = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
+    if !topics.all(|it| call.allows(Describe, Topic, &it.topic_name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
+    Ok(group)
+}

@@ -1,0 +1,44 @@
+//! Answers ApiKey 85, WriteShareGroupState: a partition leader stores a snapshot. The state epoch is its version.
+
+use engine::share::{ShareError, Snapshot};
+use wire::write_share_group_state::response::{PartitionResult, WriteStateResult};
+use wire::{ErrorCode, WriteShareGroupStateRequest, WriteShareGroupStateResponse};
+
+use super::split;
+use crate::api::context::RequestContext;
+use crate::shard::share::coordinate;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: WriteShareGroupStateRequest,
+) -> WriteShareGroupStateResponse {
+    let (is_broker, mut results) = (call.is_broker(), Vec::new());
+    for topic in request.topics {
+        let mut result = WriteStateResult { topic_id: topic.topic_id, ..Default::default() };
+        for it in topic.partitions {
+            let (key, version) = ((topic.topic_id, it.partition), it.state_epoch);
+            let rows = it
+                .state_batches
+                .iter()
+                .map(|it| (it.first_offset, it.last_offset, it.delivery_state, it.delivery_count));
+            let ((), error_code, error_message) = split(match Snapshot::from_rows(rows) {
+                _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
+                None => Err(ShareError::invalid("inconsistent state batches")),
+                Some(snapshot) => {
+                    coordinate(call.shard(), &request.group_id, move |step| {
+                        step.store(key, version, snapshot)
+                    })
+                    .await
+                }
+            });
+            result.partitions.push(PartitionResult {
+                partition: it.partition,
+                error_code,
+                error_message,
+                ..Default::default()
+            });
+        }
+        results.push(result);
+    }
+    WriteShareGroupStateResponse { results, ..Default::default() }
+}

@@ -1,0 +1,28 @@
+//! Record counters of share groups.
+
+use engine::share::Outcomes;
+
+use super::Counter;
+
+/// What happened to the records of a shard's share partitions.
+#[derive(Debug, Default)]
+pub(crate) struct ShareCounts {
+    pub(crate) delivered: Counter,
+    /// By [`Self::OUTCOMES`].
+    pub(crate) outcomes: [Counter; 4],
+    pub(crate) dead_lettered: Counter,
+    pub(crate) discarded: Counter,
+}
+
+impl ShareCounts {
+    /// The ways in which a delivery attempt ends.
+    pub(crate) const OUTCOMES: [&str; 4] = ["accepted", "released", "rejected", "expired"];
+
+    pub(crate) fn add(&self, outcomes: Outcomes) {
+        let Outcomes { accepted, released, rejected, expired, discarded } = outcomes;
+        for (counter, count) in self.outcomes.iter().zip([accepted, released, rejected, expired]) {
+            counter.add(count);
+        }
+        self.discarded.add(discarded);
+    }
+}

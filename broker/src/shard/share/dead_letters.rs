@@ -1,0 +1,259 @@
+//! Writes failed records to the group's dead-letter topic, at least once.
+//!
+//! The order is: store the records as archiving, produce them with `acks=all`, complete them. A failed write is retried
+//! for as long as the group has a dead-letter topic.
+
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use engine::Offset;
+use engine::group::ClusterView;
+use engine::log::admit::Origin;
+use engine::metadata::{Resource, SHARE_VERSION, is_internal};
+use engine::share::{CLOSE_EPOCH, DeadLetters, OPEN_EPOCH, ShareError};
+use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
+use wire::produce::request::{PartitionProduceData, TopicProduceData};
+use wire::share_fetch::request::{FetchPartition, FetchTopic};
+use wire::{CreateTopicsRequest, ErrorCode, ProduceRequest, Records, ShareFetchRequest, Str};
+use world::tasks::{Pool, blocking};
+
+use super::WRITE_TIMEOUT;
+use super::acquire::{READ_BYTES_MAX, read};
+use super::partition::LedPartition;
+use super::peers::{check, leader_of};
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::partition::Acks;
+use crate::shard::Shard;
+
+/// The topic setting that allows brokers to write dead letters with their own rights.
+const OPT_IN: &str = "errors.deadletterqueue.group.enable";
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const RESUME_INTERVAL: Duration = Duration::from_secs(15);
+
+pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallible {
+    let (clock, failing_since) =
+        (&shard.replicas.node.world.clock, &partition.dead_letters_failing_since);
+    let mut warn_at = Duration::ZERO;
+    loop {
+        if partition.state.borrow().archiving().next().is_none() {
+            partition.dead_letters_due.notified().await;
+            continue;
+        }
+        let Err(error) = Box::pin(write_batch(shard, partition)).await else {
+            failing_since.set(None);
+            continue;
+        };
+        let now = clock.tick();
+        let since = failing_since.get().unwrap_or(now);
+        failing_since.set(Some(since));
+        // Short failures are routine, such as a change of leader.
+        if now >= warn_at.max(since + RETRY_MAX) {
+            warn_at = now + WARNING_INTERVAL;
+            let name = partition.log.borrow().name().clone();
+            tracing::warn!(group = ?partition.group, partition = %name, %error, "cannot write dead letters; retrying");
+        }
+        clock.sleep((now - since).clamp(RETRY_MIN, RETRY_MAX)).await;
+    }
+}
+
+async fn write_batch(shard: &Rc<Shard>, partition: &LedPartition) -> Result<(), ShareError> {
+    let (node, counts) = (&shard.replicas.node, &shard.replicas.counts().share);
+    let ranges: Vec<_> = partition.state.borrow().archiving().collect();
+    partition.stored().await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+    let settings = node.state().group_settings(&partition.group);
+    if settings.dead_letter_topic.is_empty() {
+        counts.discarded.add(partition.change(|state| state.archived(&ranges, Offset::MAX)));
+        return Ok(());
+    }
+    let (target, max_bytes) = destination(shard, &settings.dead_letter_topic, partition.id).await?;
+
+    let turn = shard.share.copying.lock().await;
+    let (originals, end) = match settings.dead_letter_copy_record {
+        true => read_originals(shard, partition, ranges[0].offsets.start).await?,
+        false => (Records::EMPTY, Offset::MAX),
+    };
+    let letters = DeadLetters {
+        group: partition.group.to_string(),
+        source: partition.log.borrow().name().clone(),
+        ranges: ranges.clone(),
+        max_bytes,
+        timestamp: node.now().wall_ms,
+    };
+    let (batch, end) =
+        blocking(&*node.world.tasks, Pool::Read, move || letters.build(&originals, end)).await;
+    drop(turn);
+    produce(shard, target, batch).await?;
+    counts.dead_lettered.add(partition.change(|state| state.archived(&ranges, end)));
+    Ok(())
+}
+
+/// Returns batches, and the offset below which the log has no others from `from` on.
+async fn read_originals(
+    shard: &Shard,
+    partition: &LedPartition,
+    from: Offset,
+) -> Result<(Records, Offset), ShareError> {
+    let log_start = partition.log.borrow().log.state().start();
+    if from < log_start {
+        return Ok((Records::EMPTY, log_start));
+    }
+    let found = read(shard, partition.id, from, READ_BYTES_MAX, false).await;
+    check(found.error, None)?;
+    match found.next() {
+        end if end > from => Ok((found.records, end)),
+        _ => Err(ShareError::new(
+            ErrorCode::OffsetNotAvailable,
+            format!("offset {from} cannot be read yet"),
+        )),
+    }
+}
+
+/// The partition to write to, and its largest batch.
+async fn destination(
+    shard: &Shard,
+    name: &str,
+    source: PartitionId,
+) -> Result<(PartitionId, usize), ShareError> {
+    let invalid = |problem: &str| {
+        ShareError::new(ErrorCode::InvalidConfig, format!("dead-letter topic {name:?} {problem}"))
+    };
+    let state = shard.replicas.node.state();
+    let prefix = &state.settings.groups.dead_letter_prefix;
+    if state.image.feature(SHARE_VERSION) < Some(2) {
+        return Err(invalid("requires share.version 2; hint: run `klamm cluster finalize`"));
+    }
+    if !name.starts_with(prefix) {
+        return Err(invalid(&format!(
+            "must start with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"
+        )));
+    }
+    if is_internal(name) || name.starts_with("__") {
+        return Err(invalid("is reserved for internal use"));
+    }
+    let Some(topic) = state.image.topic(name) else {
+        if state.settings.groups.dead_letter_auto_create {
+            create(shard, name).await?;
+        }
+        return Err(invalid("does not exist"));
+    };
+    let config = state
+        .settings
+        .topic_as_known(&state.image.config(&Resource::Topic(Arc::clone(&topic.name))));
+    if !config.dead_letter_enable {
+        return Err(invalid(&format!("must have {OPT_IN}=true")));
+    }
+    if topic.id == source.topic {
+        return Err(invalid("is also the source of the records"));
+    }
+    let target =
+        PartitionId { topic: topic.id, index: source.index % topic.partitions.len() as i32 };
+    Ok((target, (config.max_message_bytes as usize).min(config.segment_bytes as usize)))
+}
+
+async fn create(shard: &Shard, name: &str) -> Result<(), ShareError> {
+    let opt_in = CreatableTopicConfig {
+        name: OPT_IN.into(),
+        value: Some("true".into()),
+        ..Default::default()
+    };
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        configs: vec![opt_in],
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let response = shard.channel.ask(request, WRITE_TIMEOUT).await;
+    let response =
+        response.map_err(|error| ShareError::new(ErrorCode::NotController, error.to_string()))?;
+    response.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+}
+
+async fn produce(shard: &Shard, target: PartitionId, batch: BytesMut) -> Result<(), ShareError> {
+    let node = &shard.replicas.node;
+    if leader_of(node, target) == Some(node.id) {
+        let outcome = tokio::select! {
+            biased;
+            outcome = shard.replicas.route_append(target, batch, Origin::Client, Acks::All) => outcome.ok(),
+            () = node.world.clock.sleep(WRITE_TIMEOUT) => None,
+        };
+        return outcome
+            .ok_or(ErrorCode::RequestTimedOut)?
+            .map(drop)
+            .map_err(|it| ShareError::new(it.code(), it.to_string()));
+    }
+    let partition_data = vec![PartitionProduceData {
+        index: target.index,
+        records: Some(batch.freeze().into()),
+        ..Default::default()
+    }];
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: WRITE_TIMEOUT.as_millis() as i32,
+        topic_data: vec![TopicProduceData {
+            topic_id: target.topic,
+            partition_data,
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let response = shard.share.peers.ask(node, target, &request).await?;
+    let result = response
+        .responses
+        .iter()
+        .flat_map(|it| &it.partition_responses)
+        .next()
+        .ok_or(ErrorCode::UnknownServerError)?;
+    check(result.error_code, result.error_message.as_ref())
+}
+
+/// Runs beside the coordinators. Makes leaders load partitions with pending dead letters, even if no member fetches.
+pub(crate) async fn resume_dead_letters(shard: Rc<Shard>) {
+    loop {
+        shard.replicas.node.world.clock.sleep(RESUME_INTERVAL).await;
+        for id in shard.coordinator.partitions() {
+            for (group, (topic, index)) in shard.coordinator.archiving(id) {
+                if let Err(error) =
+                    load_on_leader(&shard, group, PartitionId { topic, index }).await
+                {
+                    tracing::debug!(%error, "cannot resume dead letters");
+                }
+            }
+        }
+    }
+}
+
+async fn load_on_leader(
+    shard: &Rc<Shard>,
+    group: Arc<str>,
+    id: PartitionId,
+) -> Result<(), ShareError> {
+    let node = &shard.replicas.node;
+    if leader_of(node, id) == Some(node.id) {
+        return shard
+            .on_owner(id, move |shard| shard.share_partition(id, &group).map(drop))
+            .await
+            .unwrap_or(Ok(()));
+    }
+    // A fetch of zero records loads the partition.
+    for share_session_epoch in [OPEN_EPOCH, CLOSE_EPOCH] {
+        let partitions = vec![FetchPartition { partition_index: id.index, ..Default::default() }];
+        let request = ShareFetchRequest {
+            group_id: Some(Str::from(&*group)),
+            member_id: Some(Str::from(format!("broker-{}", node.id))),
+            share_session_epoch,
+            topics: vec![FetchTopic { topic_id: id.topic, partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        let response = shard.share.peers.ask(node, id, &request).await?;
+        check(response.error_code, response.error_message.as_ref())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! The share partitions that a shard leads. Each is loaded by its first fetch and dropped when it is idle.
+
+mod acquire;
+mod coordinator;
+mod dead_letters;
+mod partition;
+mod peers;
+mod persist;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use engine::LeaderEpoch;
+use engine::share::{Acknowledgements, SessionKey, ShareError};
+use tokio::sync::{Mutex, oneshot};
+use wire::ErrorCode;
+use world::tasks::spawn_local;
+
+pub(crate) use self::acquire::ShareRead;
+pub(crate) use self::coordinator::{WRITE_TIMEOUT, coordinate};
+pub(crate) use self::dead_letters::resume_dead_letters;
+use self::partition::LedPartition;
+pub(crate) use self::partition::ShareStats;
+use self::peers::Peers;
+use super::Shard;
+use crate::errors::KafkaCode;
+use crate::ids::PartitionId;
+use crate::log_reader::refusal;
+use crate::partition::PartitionRef;
+
+/// Completes when earlier changes are stored, and fails if the share partition is dropped first.
+pub(crate) type Stored = oneshot::Receiver<()>;
+
+type ByGroup = BTreeMap<Arc<str>, Rc<LedPartition>>;
+
+/// The share partitions of one shard.
+#[derive(Default)]
+pub(crate) struct SharePartitions {
+    loaded: RefCell<BTreeMap<PartitionId, ByGroup>>,
+    pub(crate) peers: Peers,
+    /// Held while records are read and decompressed for a dead-letter topic.
+    copying: Mutex<()>,
+}
+
+impl SharePartitions {
+    /// Drops state that was loaded under another leader epoch. `None` means that this broker is not the leader.
+    pub(super) fn follow_leadership(&self, id: PartitionId, epoch: Option<LeaderEpoch>) {
+        let groups = self.loaded.borrow().get(&id).cloned().unwrap_or_default();
+        for stale in groups.values().filter(|it| Some(it.leader_epoch) != epoch) {
+            self.unload(stale);
+        }
+    }
+
+    pub(super) fn close(&self) {
+        self.loaded.take().values().flat_map(BTreeMap::values).for_each(|it| it.close());
+    }
+
+    /// Releases the locks of a session that has ended.
+    pub(crate) fn release(&self, session: &SessionKey) {
+        for partition in self.loaded.borrow().values().filter_map(|it| it.get(&session.group)) {
+            partition.change(|state| state.release_member(&session.member));
+        }
+    }
+
+    /// The group and the statistics of each share partition.
+    pub(crate) fn stats(&self) -> Vec<(Arc<str>, ShareStats)> {
+        self.loaded
+            .borrow()
+            .values()
+            .flatten()
+            .map(|(group, it)| (Arc::clone(group), it.stats()))
+            .collect()
+    }
+
+    fn get(&self, id: PartitionId, group: &str) -> Option<Rc<LedPartition>> {
+        self.loaded.borrow().get(&id)?.get(group).cloned()
+    }
+
+    fn unload(&self, partition: &Rc<LedPartition>) {
+        partition.close();
+        let mut loaded = self.loaded.borrow_mut();
+        let groups = loaded.entry(partition.id).or_default();
+        groups.retain(|_, other| !Rc::ptr_eq(other, partition));
+        if groups.is_empty() {
+            loaded.remove(&partition.id);
+        }
+    }
+}
+
+impl Shard {
+    /// Applies acknowledgements to a partition of this shard.
+    pub(crate) fn acknowledge(
+        &self,
+        id: PartitionId,
+        session: &SessionKey,
+        acks: &Acknowledgements,
+    ) -> Result<Stored, ShareError> {
+        self.led_log(id)?;
+        let partition = self.share.get(id, &session.group).ok_or(ErrorCode::InvalidRecordState)?;
+        let now = self.replicas.now().tick;
+        partition.change(|state| state.acknowledge(&session.member, acks, now))?;
+        Ok(partition.stored())
+    }
+
+    /// A partition of this shard, if the broker leads it and holds its lease.
+    pub(crate) fn led_log(&self, id: PartitionId) -> Result<PartitionRef, ErrorCode> {
+        let log = self.replicas.partition(id).map_err(|missing| missing.code())?;
+        let refused = refusal(&self.replicas, &log.borrow(), -1);
+        refused.map_or(Ok(log), Err)
+    }
+
+    /// Finds a share partition, or starts to load it.
+    fn share_partition(
+        self: &Rc<Self>,
+        id: PartitionId,
+        group: &Arc<str>,
+    ) -> Result<Rc<LedPartition>, ShareError> {
+        let log = self.led_log(id)?;
+        if let Some(partition) = self.share.get(id, group) {
+            return Ok(partition);
+        }
+        if self.coordinator.memory.free() == 0 {
+            return Err(ShareError::new(
+                ErrorCode::KafkaStorageError,
+                "the broker's memory for groups is exhausted",
+            ));
+        }
+        let partition = Rc::new(LedPartition::new(self, log, Arc::clone(group)));
+        self.share
+            .loaded
+            .borrow_mut()
+            .entry(id)
+            .or_default()
+            .insert(Arc::clone(group), Rc::clone(&partition));
+        spawn_local(persist::run(Rc::clone(self), Rc::clone(&partition)));
+        Ok(partition)
+    }
+}

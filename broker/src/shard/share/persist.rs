@@ -1,0 +1,172 @@
+//! The task of a share partition: loads it, stores its changes, and expires its locks.
+//!
+//! One snapshot is written at a time and covers all acknowledgements that arrived during the previous write. Members
+//! keep acquiring records meanwhile, unless a write has failed.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::ShareOffsetReset;
+use engine::Offset;
+use engine::group::ClusterView;
+use engine::share::{ShareError, SharePartition, Snapshot};
+use storage::TimestampQuery;
+use wire::ErrorCode;
+use world::tasks::{Pool, blocking};
+
+use super::partition::{LedPartition, Status};
+use super::{coordinator, dead_letters};
+use crate::errors::KafkaCode;
+use crate::shard::Shard;
+use crate::tier::Question;
+
+const RETRY_MIN: Duration = Duration::from_millis(20);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+/// How often a partition without changes checks whether it was reset.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
+/// A partition without fetches, locks or dead letters is dropped after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(shard: Rc<Shard>, partition: Rc<LedPartition>) {
+    let writer = StateWriter { shard: &shard, partition: &partition };
+    let result = tokio::select! {
+        biased;
+        () = partition.closed.notified() => Ok(()),
+        result = writer.run() => result,
+        never = dead_letters::run(&shard, &partition) => match never {},
+    };
+    if let Err(error) = result {
+        let (group, name) = (&partition.group, partition.log.borrow().name().clone());
+        if error.code == ErrorCode::FencedStateEpoch {
+            tracing::debug!(?group, partition = %name, "reloading share state after a reset");
+        } else {
+            if error.code != ErrorCode::GroupIdNotFound {
+                tracing::warn!(?group, partition = %name, %error, "cannot store share state");
+            }
+            // Clients treat the coordinator's codes as fatal in a fetch.
+            partition.set_status(Status::Failed(ShareError {
+                code: ErrorCode::UnknownTopicOrPartition,
+                ..error
+            }));
+            shard.replicas.node.world.clock.sleep(RETRY_MAX).await;
+        }
+    }
+    shard.share.unload(&partition);
+}
+
+struct StateWriter<'a> {
+    shard: &'a Rc<Shard>,
+    partition: &'a LedPartition,
+}
+
+impl StateWriter<'_> {
+    /// Returns when the partition is idle, or when the coordinator refuses it.
+    async fn run(&self) -> Result<(), ShareError> {
+        let Self { shard, partition } = *self;
+        let clock = &shard.replicas.node.world.clock;
+        let (mut version, mut stored) =
+            self.retry(async || coordinator::claim(shard, partition).await).await?;
+        let initial = match stored.start() {
+            Some(_) => stored.clone().truncated(partition.log.borrow().log.state().end()),
+            None => Snapshot::starting_at(self.retry(async || self.initial_offset().await).await?),
+        };
+        partition.change(|state| *state = SharePartition::restore(&initial, state.policy));
+        let mut verify_at = Duration::ZERO;
+        loop {
+            let now = clock.tick();
+            if partition.state.borrow().deadline().is_some_and(|at| at <= now) {
+                partition.change(|state| state.expire(now));
+            }
+            let (waiting, snapshot) =
+                (partition.unconfirmed.take(), partition.state.borrow().snapshot());
+            let (is_changed, is_paused) =
+                (snapshot != stored, partition.status() == Status::Paused);
+            if is_changed || is_paused || now >= verify_at {
+                (version, stored) = (version.wrapping_add(is_changed.into()), snapshot);
+                self.retry(async || coordinator::store(shard, partition, version, &stored).await)
+                    .await?;
+                verify_at = clock.tick() + VERIFY_INTERVAL;
+            }
+            // A pause that began during the write needs a write of its own.
+            if is_paused {
+                partition.set_status(Status::Active);
+            }
+            for request in waiting {
+                let _ = request.send(());
+            }
+            let deadline = partition.state.borrow().deadline();
+            if stored.is_archiving() {
+                partition.dead_letters_due.notify_one();
+            } else if deadline.is_none()
+                && now >= partition.fetched_at.get() + IDLE_TIMEOUT
+                && partition.state.borrow().snapshot() == stored
+            {
+                return Ok(());
+            }
+            tokio::select! {
+                biased;
+                () = partition.changed.notified() => {}
+                () = clock.sleep_until(deadline.map_or(verify_at, |at| at.min(verify_at))) => {}
+            }
+        }
+    }
+
+    async fn retry<T>(
+        &self,
+        attempt: impl AsyncFn() -> Result<T, ShareError>,
+    ) -> Result<T, ShareError> {
+        let mut backoff = RETRY_MIN;
+        loop {
+            match attempt().await {
+                Err(error) if error.code.is_retriable() => {
+                    tracing::debug!(group = ?self.partition.group, %error, "retrying a share state operation");
+                    self.partition.set_status(Status::Paused);
+                    self.partition.unconfirmed.borrow_mut().retain(|it| !it.is_closed());
+                }
+                result => return result,
+            }
+            self.shard.replicas.node.world.clock.sleep(backoff).await;
+            backoff = RETRY_MAX.min(backoff * 2);
+        }
+    }
+
+    /// Resolves `share.auto.offset.reset`.
+    async fn initial_offset(&self) -> Result<Offset, ShareError> {
+        let node = &self.shard.replicas.node;
+        let (local, remote, latest) = {
+            let replica = self.partition.log.borrow();
+            let (log, start) = (&replica.log, replica.log.state().start());
+            let latest = match self.partition.refresh_policy().is_read_committed {
+                true => log.last_stable_offset(),
+                false => log.state().high_watermark(),
+            };
+            let age =
+                match node.state().group_settings(&self.partition.group).share_auto_offset_reset {
+                    ShareOffsetReset::Earliest => return Ok(start),
+                    _ if !replica.knows_watermark() => {
+                        return Err(ErrorCode::OffsetNotAvailable.into());
+                    }
+                    ShareOffsetReset::Latest => return Ok(latest),
+                    ShareOffsetReset::ByDuration(age) => {
+                        i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
+                    }
+                };
+            let query = TimestampQuery::AtOrAfter(node.now().wall_ms.saturating_sub(age).max(0));
+            let local_start = log.local_start();
+            let tier = replica.settings.tier.filter(|_| start < local_start);
+            (
+                log.search_timestamp(query),
+                tier.map(|tier| Question { tier, query, start, local_start }),
+                latest,
+            )
+        };
+        if let Some(question) = remote {
+            let found = self.shard.remote_log.tiers.search(self.partition.id, question).await;
+            if let Some(found) = found.map_err(|error| error.code())? {
+                return Ok(found.offset);
+            }
+        }
+        let found = blocking(&*node.world.tasks, Pool::Read, move || local.run()).await;
+        Ok(found.map_err(|error| error.code())?.map_or(latest, |it| it.offset.min(latest)))
+    }
+}

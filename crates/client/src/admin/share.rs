@@ -1,0 +1,151 @@
+//! Share groups: members, start offsets and lag. Listing, deleting and resetting work as for other groups.
+
+use std::collections::BTreeMap;
+
+use wire::alter_share_group_offsets::request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use wire::describe_share_group_offsets::request::DescribeShareGroupOffsetsRequestGroup;
+use wire::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ErrorCode, Request,
+    ShareGroupDescribeRequest, Str,
+};
+
+use super::{Admin, GroupDescription, MemberDescription};
+use crate::{Error, TopicPartition};
+
+/// A share group's progress in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareOffset {
+    /// The first offset whose delivery is not complete.
+    pub start: i64,
+    /// The number of such offsets, if the leader could be reached.
+    pub lag: Option<i64>,
+}
+
+impl Admin {
+    /// The group, if it exists and is a share group.
+    pub async fn describe_share_group(
+        &self,
+        group: &str,
+    ) -> Result<Option<GroupDescription>, Error> {
+        let request =
+            ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+        let response = self.ask_share_group(group, &request, |it| {
+            it.groups.first().map(|it| (it.error_code, &it.error_message))
+        });
+        let (coordinator, found) = match response.await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(None),
+            response => response.map(|(coordinator, mut it)| (coordinator, it.groups.remove(0)))?,
+        };
+        let members = found.members.iter().map(|member| {
+            let topics = member.assignment.topic_partitions.iter();
+            let partitions = topics.flat_map(|topic| {
+                topic.partitions.iter().map(|index| TopicPartition::new(&*topic.topic_name, *index))
+            });
+            MemberDescription {
+                id: member.member_id.to_string(),
+                instance_id: None,
+                client_id: member.client_id.to_string(),
+                host: member.client_host.to_string(),
+                partitions: partitions.collect(),
+            }
+        });
+        Ok(Some(GroupDescription {
+            state: found.group_state.to_string(),
+            protocol_type: "share".to_owned(),
+            protocol: found.assignor_name.to_string(),
+            coordinator,
+            members: members.collect(),
+        }))
+    }
+
+    /// The partitions in which the group has a start offset.
+    pub async fn share_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
+        let all = DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.into(),
+            topics: None,
+            ..Default::default()
+        };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![all], ..Default::default() };
+        let response = self.ask_share_group(group, &request, |it| {
+            it.groups.first().map(|it| (it.error_code, &it.error_message))
+        });
+        let mut offsets = BTreeMap::new();
+        for topic in &response.await?.1.groups[0].topics {
+            for it in &topic.partitions {
+                let partition = TopicPartition::new(&*topic.topic_name, it.partition_index);
+                Error::check(it.error_code, || partition.to_string(), it.error_message.as_ref())?;
+                if it.start_offset >= 0 {
+                    offsets.insert(
+                        partition,
+                        ShareOffset {
+                            start: it.start_offset,
+                            lag: (it.lag >= 0).then_some(it.lag),
+                        },
+                    );
+                }
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// Sets start offsets of a group without members. Creates the group if needed.
+    pub async fn alter_share_offsets(
+        &self,
+        group: &str,
+        to: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), Error> {
+        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for (partition, offset) in to {
+            topics.entry(&partition.topic).or_default().push(
+                AlterShareGroupOffsetsRequestPartition {
+                    partition_index: partition.partition,
+                    start_offset: *offset,
+                    ..Default::default()
+                },
+            );
+        }
+        let topics =
+            topics.into_iter().map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+                topic_name: name.into(),
+                partitions,
+                ..Default::default()
+            });
+        let request = AlterShareGroupOffsetsRequest {
+            group_id: group.into(),
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let response =
+            self.ask_share_group(group, &request, |it| Some((it.error_code, &it.error_message)));
+        for topic in response.await?.1.responses {
+            for it in topic.partitions {
+                let about = || format!("{}-{}", topic.topic_name, it.partition_index);
+                Error::check(it.error_code, about, it.error_message.as_ref())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Retries a request until the group-level error is gone. Returns the coordinator and its response.
+    async fn ask_share_group<R: Request>(
+        &self,
+        group: &str,
+        request: &R,
+        error_of: impl Fn(&R::Response) -> Option<(i16, &Option<Str>)>,
+    ) -> Result<(i32, R::Response), Error> {
+        let attempt = async || {
+            let coordinator = self.cluster.coordinator(group).await?;
+            let response = self.cluster.ask_broker(coordinator, request).await?;
+            let (code, message) =
+                error_of(&response).unwrap_or((ErrorCode::UnknownServerError.number(), &None));
+            Error::check(code, || format!("group {group}"), message.as_ref())?;
+            Ok((coordinator, response))
+        };
+        self.cluster.retry(attempt).await
+    }
+}

@@ -1,0 +1,205 @@
+//! The stored snapshots: claims and writes by partition leaders, and changes by administrators.
+//!
+//! A leader has one write in flight, with the next version, and repeats it until it gets a result. A claim or a reset
+//! adds two to the version, which fences both that write and its successor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use wire::ErrorCode;
+
+use super::records::ShareRecord;
+use super::state::StoredPartition;
+use super::{ShareGroup, ShareStep};
+use crate::group::reset::Reset;
+use crate::group::{GroupError, OffsetMove, Position, ResetMode, ResetReply, ResetRequest};
+use crate::metadata::{Image, Topic};
+use crate::share::{PartitionKey, ShareError, Snapshot};
+use crate::{LeaderEpoch, Offset, TopicId, TopicPartition};
+
+impl ShareGroup {
+    /// The start offset in every partition of the group's topics; -1 where there is none yet.
+    pub fn positions(&self, image: &Image) -> impl Iterator<Item = Position> {
+        self.topics.keys().filter_map(|id| image.topic_by_id(*id)).flat_map(move |topic| {
+            (0..topic.partitions.len() as i32).map(move |index| {
+                let snapshot = self.snapshot((topic.id, index)).unwrap_or_default();
+                Position {
+                    partition: TopicPartition::new(Arc::clone(&topic.name), index),
+                    topic_id: topic.id,
+                    offset: snapshot.start().unwrap_or(-1),
+                    completed: snapshot.completed(),
+                }
+            })
+        })
+    }
+
+    /// `None` if the group does not use the topic.
+    fn snapshot(&self, key: PartitionKey) -> Option<Snapshot> {
+        Some(match self.partitions.get(&key) {
+            Some(stored) => stored.snapshot.clone(),
+            // All records of an added partition are newer than the subscription.
+            None if key.1 >= *self.topics.get(&key.0)? => Snapshot::starting_at(0),
+            None => Snapshot::default(),
+        })
+    }
+}
+
+impl ShareStep<'_> {
+    /// Gives a leader the snapshot and its version, and fences earlier writers.
+    pub fn claim(
+        &mut self,
+        key: PartitionKey,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(i32, Snapshot), ShareError> {
+        let partition = self.cluster.image().topic_by_id(key.0).and_then(|it| it.partition(key.1));
+        if leader_epoch < partition.ok_or(ErrorCode::UnknownTopicOrPartition)?.leader_epoch {
+            return Err(ErrorCode::FencedLeaderEpoch.into());
+        }
+        let snapshot = self.group.snapshot(key).ok_or_else(|| {
+            ShareError::new(
+                ErrorCode::GroupIdNotFound,
+                "the share group has not subscribed to the topic",
+            )
+        })?;
+        self.write(vec![self.fencing(key, snapshot.clone())])?;
+        Ok((self.group.partitions[&key].version, snapshot))
+    }
+
+    /// Stores a leader's next snapshot. Repeating the last write only checks that the leader is not fenced.
+    pub fn store(
+        &mut self,
+        key: PartitionKey,
+        version: i32,
+        snapshot: Snapshot,
+    ) -> Result<(), ShareError> {
+        match self.group.partitions.get(&key).map(|it| version.wrapping_sub(it.version)) {
+            Some(0) => Ok(()),
+            Some(1) => self.write(vec![self.partition_record(key, version, snapshot)]),
+            _ => Err(ErrorCode::FencedStateEpoch.into()),
+        }
+    }
+
+    /// Sets start offsets of an empty group, and creates the group if needed.
+    pub fn alter_offsets(
+        &mut self,
+        offsets: &BTreeMap<PartitionKey, Offset>,
+    ) -> Result<(), ShareError> {
+        self.check_empty()?;
+        self.write(self.restart_at(offsets))
+    }
+
+    /// Removes the state of topics from an empty group. Returns those that had state.
+    pub fn delete_offsets(
+        &mut self,
+        topics: &BTreeSet<TopicId>,
+    ) -> Result<Vec<TopicId>, ShareError> {
+        if !self.group.exists() {
+            return Err(ErrorCode::GroupIdNotFound.into());
+        }
+        self.check_empty()?;
+        let known: Vec<_> =
+            topics.iter().copied().filter(|id| self.group.topics.contains_key(id)).collect();
+        self.remove_topics(&known)?;
+        Ok(known)
+    }
+
+    pub(super) fn remove_topics(&mut self, topics: &[TopicId]) -> Result<(), ShareError> {
+        self.write(self.topic_tombstones(|id| topics.contains(id)))
+    }
+
+    pub(super) fn delete(&mut self) -> Result<(), GroupError> {
+        self.check_empty().map_err(|_| GroupError::NonEmptyGroup)?;
+        let mut records = self.topic_tombstones(|_| true);
+        records.extend(
+            self.group.resets.keys().map(|token| ShareRecord::Reset(Arc::clone(token), None)),
+        );
+        records.push(ShareRecord::Epoch(None));
+        self.write(records).map_err(|_| GroupError::UnknownServerError)
+    }
+
+    /// Runs a reset once per token. Members stay in the group and lose their locks.
+    pub(super) fn reset(&mut self, request: &ResetRequest) -> Result<ResetReply, GroupError> {
+        request.check(self.config)?;
+        if let Some(done) = self.group.resets.get(&request.token) {
+            return Ok(done.describe().result);
+        }
+        if request.expected_generation.is_some_and(|it| it != self.group.epoch()) {
+            return Err(GroupError::IllegalGeneration);
+        }
+        if request.mode == ResetMode::Fail {
+            self.check_empty().map_err(|_| GroupError::NonEmptyGroup)?;
+        }
+        let (mut offsets, mut moves) = (BTreeMap::new(), Vec::new());
+        for target in &request.targets {
+            let key = (target.topic_id, target.partition.partition);
+            let from = self.group.snapshot(key).and_then(|it| it.start()).unwrap_or(-1);
+            offsets.insert(key, target.offset);
+            moves.push(OffsetMove {
+                partition: target.partition.clone(),
+                from,
+                from_leader_epoch: -1,
+                to: target.offset,
+            });
+        }
+        let (token, epoch) = (&request.token, self.group.epoch().saturating_add(1));
+        let reset =
+            Reset::restored(Arc::clone(token), epoch, self.now.wall_ms, moves, BTreeSet::new());
+        let reply = ResetReply { already_done: false, ..reset.describe().result };
+        let mut records = self.restart_at(&offsets);
+        if self.group.resets.len() >= self.config.max_resets_kept {
+            let oldest = self.group.resets.values().min_by_key(|it| it.generation);
+            records.extend(oldest.map(|it| ShareRecord::Reset(Arc::clone(&it.token), None)));
+        }
+        records.push(ShareRecord::Reset(Arc::clone(token), Some(reset)));
+        self.write(records).map_err(|error| match error.code {
+            ErrorCode::UnsupportedVersion => GroupError::UnsupportedVersion,
+            _ => GroupError::InvalidCommitOffsetSize,
+        })?;
+        Ok(reply)
+    }
+
+    /// The record that starts the group's use of a topic, if it is new.
+    pub(super) fn new_topic(&self, topic: &Topic) -> Option<ShareRecord> {
+        let record = ShareRecord::Topic(topic.id, Some(topic.partitions.len() as i32));
+        (!self.group.topics.contains_key(&topic.id)).then_some(record)
+    }
+
+    fn check_empty(&self) -> Result<(), ErrorCode> {
+        if self.group.members.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
+    }
+
+    fn restart_at(&self, offsets: &BTreeMap<PartitionKey, Offset>) -> Vec<ShareRecord> {
+        let ids: BTreeSet<_> = offsets.keys().map(|(id, _)| *id).collect();
+        let topics =
+            ids.into_iter().filter_map(|id| self.new_topic(self.cluster.image().topic_by_id(id)?));
+        let partitions =
+            offsets.iter().map(|(key, offset)| self.fencing(*key, Snapshot::starting_at(*offset)));
+        topics.chain(partitions).chain([self.next_epoch()]).collect()
+    }
+
+    fn topic_tombstones(&self, is_removed: impl Fn(&TopicId) -> bool) -> Vec<ShareRecord> {
+        let partitions = self.group.partitions.keys().filter(|(id, _)| is_removed(id));
+        let topics = self.group.topics.keys().filter(|id| is_removed(id));
+        partitions
+            .map(|key| ShareRecord::Partition(*key, None))
+            .chain(topics.map(|id| ShareRecord::Topic(*id, None)))
+            .collect()
+    }
+
+    fn fencing(&self, key: PartitionKey, snapshot: Snapshot) -> ShareRecord {
+        let version = match self.group.partitions.get(&key) {
+            Some(stored) => stored.version.wrapping_add(2),
+            // A hash of the time, so that a leader with the state of a deleted group does not match.
+            None => (self.now.wall_ms as i32 ^ self.now.tick.subsec_nanos() as i32)
+                .wrapping_mul(0x61c8_8647),
+        };
+        self.partition_record(key, version, snapshot)
+    }
+
+    fn partition_record(&self, key: PartitionKey, version: i32, snapshot: Snapshot) -> ShareRecord {
+        ShareRecord::Partition(
+            key,
+            Some(StoredPartition { version, written_at_ms: self.now.wall_ms, snapshot }),
+        )
+    }
+}

@@ -1,0 +1,159 @@
+//! The records of share groups in `__consumer_offsets`. Each key starts with its type and the group id.
+//!
+//! | Type | Rest of the key | Value, after its version | Schema |
+//! | --- | --- | --- | --- |
+//! | 10 | Member id | Client and subscription | Kafka's |
+//! | 11 | | Group epoch | Kafka's |
+//! | 10010 | Topic id | Initial number of partitions | Klamm's |
+//! | 10011 | Topic id, partition | Version, time and snapshot | Klamm's |
+//! | 10012 | Token | Reset journal | Klamm's |
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use wire::consumer_offsets::{ShareGroupMemberMetadataValue, ShareGroupMetadataValue};
+use wire::{EncodeError, Message, Reader, Str, Writer};
+
+use super::state::StoredPartition;
+use crate::TopicId;
+use crate::group::records::{decode_reset, encode_reset};
+use crate::group::reset::Reset;
+use crate::group::{EncodedRecord, RecordError};
+use crate::share::{PartitionKey, Snapshot};
+
+const MEMBER: i16 = 10;
+const EPOCH: i16 = 11;
+const TOPIC: i16 = 10_010;
+const PARTITION: i16 = 10_011;
+const RESET: i16 = 10_012;
+const VALUE_VERSION: i16 = 0;
+const ROW_BYTES: usize = 19;
+/// An upper bound for the average tombstone of a large group, without the group id.
+pub(super) const TOMBSTONE_BYTES: usize = 56;
+
+/// A change to a share group. `None` is a tombstone.
+pub(super) enum ShareRecord {
+    Epoch(Option<i32>),
+    Member(Str, Option<ShareGroupMemberMetadataValue>),
+    Topic(TopicId, Option<i32>),
+    Partition(PartitionKey, Option<StoredPartition>),
+    Reset(Arc<str>, Option<Reset>),
+}
+
+impl ShareRecord {
+    pub(super) fn encode(&self, group: &str) -> EncodedRecord {
+        self.try_encode(group).expect("the lengths of all strings were checked")
+    }
+
+    fn try_encode(&self, group: &str) -> Result<EncodedRecord, EncodeError> {
+        let mut key = Writer::new();
+        key.i16(match self {
+            Self::Epoch(_) => EPOCH,
+            Self::Member(..) => MEMBER,
+            Self::Topic(..) => TOPIC,
+            Self::Partition(..) => PARTITION,
+            Self::Reset(..) => RESET,
+        });
+        key.str(false, group)?;
+        let value = match self {
+            Self::Epoch(epoch) => write_value(*epoch, |w, epoch| {
+                ShareGroupMetadataValue { epoch, ..Default::default() }.encode(w, VALUE_VERSION)
+            }),
+            Self::Member(id, metadata) => {
+                key.str(false, id)?;
+                write_value(metadata.as_ref(), |w, it| it.encode(w, VALUE_VERSION))
+            }
+            Self::Topic(id, partitions) => {
+                key.uuid(*id);
+                write_value(*partitions, |w, count| {
+                    w.i32(count);
+                    Ok(())
+                })
+            }
+            Self::Partition((id, index), stored) => {
+                key.uuid(*id);
+                key.i32(*index);
+                write_value(stored.as_ref(), write_partition)
+            }
+            Self::Reset(token, reset) => {
+                key.str(false, token)?;
+                reset.as_ref().map(encode_reset).transpose()
+            }
+        }?;
+        Ok(EncodedRecord { key: key.into_bytes(), value, topic_id: TopicId::ZERO })
+    }
+
+    /// Returns the group id and the record; `None` for other record types.
+    pub(super) fn decode(record: &EncodedRecord) -> Result<Option<(Arc<str>, Self)>, RecordError> {
+        let mut key = Reader::new(record.key.clone());
+        let kind = key.i16()?;
+        if ![MEMBER, EPOCH, TOPIC, PARTITION, RESET].contains(&kind) {
+            return Ok(None);
+        }
+        let group = Arc::from(&*key.str(false)?);
+        let value = record.value.clone().map(Reader::new);
+        let record = match kind {
+            EPOCH => Self::Epoch(read_value(value, |r| {
+                Ok(ShareGroupMetadataValue::decode(r, VALUE_VERSION)?.epoch)
+            })?),
+            MEMBER => Self::Member(
+                key.str(false)?,
+                read_value(value, |r| Ok(Message::decode(r, VALUE_VERSION)?))?,
+            ),
+            TOPIC => Self::Topic(key.uuid()?, read_value(value, |r| Ok(r.i32()?))?),
+            PARTITION => {
+                Self::Partition((key.uuid()?, key.i32()?), read_value(value, read_partition)?)
+            }
+            _ => {
+                let token = Arc::from(&*key.str(false)?);
+                let reset = value.map(|value| decode_reset(&token, value)).transpose()?;
+                Self::Reset(token, reset)
+            }
+        };
+        key.finish()?;
+        Ok(Some((group, record)))
+    }
+}
+
+fn write_value<T>(
+    value: Option<T>,
+    write: impl FnOnce(&mut Writer, T) -> Result<(), EncodeError>,
+) -> Result<Option<Bytes>, EncodeError> {
+    let Some(value) = value else { return Ok(None) };
+    let mut w = Writer::new();
+    w.i16(VALUE_VERSION);
+    write(&mut w, value)?;
+    Ok(Some(w.into_bytes()))
+}
+
+fn read_value<T>(
+    value: Option<Reader>,
+    read: impl FnOnce(&mut Reader) -> Result<T, RecordError>,
+) -> Result<Option<T>, RecordError> {
+    let Some(mut r) = value else { return Ok(None) };
+    match r.i16()? {
+        VALUE_VERSION => read(&mut r).map(Some),
+        other => Err(RecordError(format!("unsupported share group record version {other}"))),
+    }
+}
+
+fn write_partition(w: &mut Writer, stored: &StoredPartition) -> Result<(), EncodeError> {
+    w.i32(stored.version);
+    w.i64(stored.written_at_ms);
+    w.count(false, stored.snapshot.rows().len())?;
+    for (first, last, state, deliveries) in stored.snapshot.rows() {
+        w.i64(first);
+        w.i64(last);
+        w.i8(state);
+        w.i16(deliveries);
+    }
+    Ok(())
+}
+
+fn read_partition(r: &mut Reader) -> Result<StoredPartition, RecordError> {
+    let (version, written_at_ms) = (r.i32()?, r.i64()?);
+    let rows = r.array(false, ROW_BYTES, |r| Ok((r.i64()?, r.i64()?, r.i8()?, r.i16()?)))?;
+    let snapshot = Snapshot::from_rows(rows)
+        .ok_or_else(|| RecordError("inconsistent share partition snapshot".to_owned()))?;
+    Ok(StoredPartition { version, written_at_ms, snapshot })
+}

@@ -1,0 +1,152 @@
+//! Membership, fencing and replay of share groups.
+
+use config::Settings;
+use wire::{ShareGroupHeartbeatRequest, Uuid};
+
+use super::members::partitions_of;
+use super::*;
+use crate::metadata::{Image, Partition, Record, SHARE_VERSION};
+use crate::share::Snapshot;
+use crate::{BrokerId, LeaderEpoch};
+
+const TOPIC: TopicId = Uuid([7; 16]);
+const EPOCH: LeaderEpoch = LeaderEpoch(3);
+
+fn cluster(partitions: i32) -> Arc<dyn ClusterView> {
+    let mut image = Image::from_records(&[
+        Record::Feature { name: SHARE_VERSION.into(), level: 2 },
+        Record::Topic { id: TOPIC, name: "jobs".into() },
+    ]);
+    for index in 0..partitions {
+        let partition = Partition {
+            leader: None,
+            leader_epoch: EPOCH,
+            partition_epoch: 0,
+            replicas: vec![BrokerId(1)],
+            isr: Vec::new(),
+            elr: Vec::new(),
+            adding: Vec::new(),
+            removing: Vec::new(),
+        };
+        image.apply(&Record::Partition { topic_id: TOPIC, index, partition });
+    }
+    let settings = [("group.share.max.size".to_owned(), "2".to_owned())];
+    Arc::new((image, Settings::resolve(settings.into()).unwrap()))
+}
+
+/// A coordinator with a fully compacted log.
+struct Coordinator {
+    groups: Groups,
+    log: Vec<EncodedRecord>,
+    now: Now,
+}
+
+impl Coordinator {
+    fn load(log: Vec<EncodedRecord>) -> Self {
+        let (mut groups, now) =
+            (Groups::new(GroupConfig::default()), Now { wall_ms: 1, tick: Duration::ZERO });
+        log.iter().for_each(|record| groups.apply(record).unwrap());
+        groups.set_cluster(cluster(2));
+        assert!(groups.loaded(now).records.is_empty());
+        Self { groups, log, now }
+    }
+
+    fn append(&mut self, effects: Effects) {
+        for record in effects.records {
+            self.log.retain(|old| old.key != record.key);
+            self.log.extend(record.value.is_some().then_some(record));
+        }
+    }
+
+    fn step<T>(
+        &mut self,
+        operation: impl FnOnce(&mut ShareStep<'_>) -> Result<T, ShareError>,
+    ) -> Result<T, ErrorCode> {
+        let (result, effects) = self.groups.share_step(Token(0), &"g".into(), self.now, operation);
+        self.append(effects);
+        result.map_err(|error| error.code)
+    }
+
+    fn heartbeat(
+        &mut self,
+        member: &str,
+        member_epoch: i32,
+    ) -> Result<(i32, Option<Vec<i32>>), ErrorCode> {
+        let request = ShareGroupHeartbeatRequest {
+            member_id: member.into(),
+            member_epoch,
+            subscribed_topic_names: (member_epoch == 0)
+                .then(|| vec!["jobs".into(), "missing".into()]),
+            ..Default::default()
+        };
+        let response = self.step(|step| step.heartbeat(&request, "client", "/127.0.0.1"))?;
+        Ok((
+            response.member_epoch,
+            response.assignment.map(|mut it| it.topic_partitions.remove(0).partitions),
+        ))
+    }
+}
+
+#[test]
+fn every_member_and_every_partition_is_assigned() {
+    for (members, partitions) in (1..30).flat_map(|a| (1..30).map(move |b| (a, b))) {
+        let ranges: Vec<_> =
+            (0..members).map(|rank| partitions_of(rank, members, partitions)).collect();
+        assert!(ranges.iter().all(|it| (1..=partitions.div_ceil(members) + 1).contains(&it.len())));
+        let mut all: Vec<_> = ranges.into_iter().flatten().collect();
+        all.dedup();
+        assert!(all.into_iter().eq(0..partitions as i32));
+    }
+}
+
+#[test]
+fn members_join_survive_a_reload_and_expire() {
+    let mut it = Coordinator::load(Vec::new());
+    assert_eq!(it.heartbeat("a", 0), Ok((1, Some(vec![0, 1]))));
+    assert_eq!(it.heartbeat("b", 0), Ok((2, Some(vec![1]))));
+    assert_eq!(it.heartbeat("c", 0), Err(ErrorCode::GroupMaxSizeReached));
+    assert_eq!(it.heartbeat(&"c".repeat(40_000), 0), Err(ErrorCode::InvalidRequest));
+    assert_eq!(it.heartbeat("a", 3), Err(ErrorCode::FencedMemberEpoch));
+    let mut it = Coordinator::load(it.log);
+    it.now.tick = Duration::from_secs(30);
+    for _lost_response in 0..2 {
+        assert_eq!(it.heartbeat("a", 1), Ok((2, Some(vec![0]))));
+    }
+    assert_eq!(it.heartbeat("a", 2), Ok((2, None)));
+    it.now.tick = it.groups.next_deadline().unwrap();
+    assert!(!it.groups.tick(it.now).records.is_empty());
+    assert_eq!(it.heartbeat("b", 2), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(it.heartbeat("a", 2), Ok((3, Some(vec![0, 1]))));
+    it.groups.set_cluster(cluster(3));
+    assert_eq!(it.heartbeat("a", 3), Ok((4, Some(vec![0, 1, 2]))));
+    let starts =
+        [1, 2].map(|index| it.step(|step| step.claim((TOPIC, index), EPOCH)).unwrap().1.start());
+    assert_eq!(starts, [None, Some(0)], "an added partition starts at its beginning");
+}
+
+#[test]
+fn delayed_writes_are_fenced_and_deletion_leaves_nothing() {
+    let (mut it, key) = (Coordinator::load(Vec::new()), (TOPIC, 0));
+    let store = |it: &mut Coordinator, version, start| {
+        it.step(|step| step.store(key, version, Snapshot::starting_at(start)))
+    };
+    assert_eq!(it.step(|step| step.claim(key, EPOCH)), Err(ErrorCode::GroupIdNotFound));
+    it.step(|step| step.alter_offsets(&[(key, 5)].into())).unwrap();
+    assert_eq!(it.step(|step| step.claim(key, LeaderEpoch(2))), Err(ErrorCode::FencedLeaderEpoch));
+    let (version, _) = it.step(|step| step.claim(key, EPOCH)).unwrap();
+    for (next, start) in [(1, 6), (1, 6), (2, 7)] {
+        assert_eq!(store(&mut it, version + next, start), Ok(()));
+    }
+    assert_eq!(store(&mut it, version + 1, 6), Err(ErrorCode::FencedStateEpoch));
+    let mut it = Coordinator::load(it.log);
+    assert_eq!(it.step(|step| step.claim(key, EPOCH)).unwrap().1.start(), Some(7));
+    for next in [2, 3] {
+        assert_eq!(store(&mut it, version + next, 8), Err(ErrorCode::FencedStateEpoch));
+    }
+    let (effects, _) = it.groups.topics_deleted(&[("jobs".into(), TOPIC)]);
+    it.append(effects);
+    assert_eq!(it.log.len(), 1);
+    let effects = it.groups.step(Token(0), Request::DeleteGroup("g".into()), it.now);
+    it.append(effects);
+    assert_eq!((it.log.len(), it.groups.member_bytes(), it.groups.list().len()), (0, 0, 0));
+}

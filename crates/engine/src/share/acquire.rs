@@ -1,0 +1,234 @@
+//! Locks records for a member. Only batch headers are read, unless compaction has removed records from a batch.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use wire::Records;
+use wire::record::scan::scan;
+use wire::record::{Batch, Batches};
+use wire::share_fetch::response::AcquiredRecords;
+
+use super::SharePartition;
+use super::partition::State;
+use crate::Offset;
+use crate::log::compact::Aborts;
+
+/// The group's limit on records in flight may be exceeded to finish a batch, but never this one. It bounds a snapshot.
+pub const IN_FLIGHT_MAX: i64 = 20_000;
+
+/// The result of one log read.
+pub struct LogSlice {
+    /// Where the read started.
+    pub from: Offset,
+    /// Whole batches.
+    pub records: Records,
+    /// The transactions to hide.
+    pub aborted: Aborts,
+}
+
+/// What a fetch still asks for. Shared by all its partitions.
+#[derive(Clone, Debug)]
+pub struct Demand {
+    /// The member that gets the locks.
+    pub member: Arc<str>,
+    /// The number of records.
+    pub records: i64,
+    /// The size of their batches. The first batch of a response may exceed it.
+    pub bytes: usize,
+    /// Whether `records` may not be exceeded to finish a batch (KIP-1206).
+    pub is_strict: bool,
+    /// Whether the fetch has acquired anything.
+    pub has_records: bool,
+}
+
+impl Demand {
+    /// Whether the response is full.
+    pub fn is_met(&self) -> bool {
+        self.records <= 0 || (self.has_records && self.bytes == 0)
+    }
+}
+
+/// What a fetch acquired in one partition.
+#[derive(Debug, Default)]
+pub struct Acquired {
+    /// The batches that contain the records.
+    pub records: Records,
+    /// The locked offsets.
+    pub ranges: Vec<AcquiredRecords>,
+}
+
+impl Acquired {
+    /// The number of records.
+    pub fn count(&self) -> u64 {
+        self.ranges.iter().map(|it| it.last_offset.abs_diff(it.first_offset) + 1).sum()
+    }
+
+    fn send(&mut self, chunk: &Bytes, bytes: Range<usize>) {
+        if !bytes.is_empty() {
+            self.records.push(chunk.slice(bytes));
+        }
+    }
+
+    fn push(&mut self, offsets: &Range<Offset>, delivery_count: i16) {
+        let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
+        match self.ranges.last_mut() {
+            Some(last)
+                if (last.last_offset + 1, last.delivery_count)
+                    == (first_offset, delivery_count) =>
+            {
+                last.last_offset = last_offset;
+            }
+            _ => self.ranges.push(AcquiredRecords {
+                first_offset,
+                last_offset,
+                delivery_count,
+                ..Default::default()
+            }),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Action {
+    Lock,
+    /// There is no record to deliver.
+    Skip,
+}
+
+struct Plan {
+    actions: Vec<(Range<Offset>, Action)>,
+    /// The first offset that has not been considered.
+    next: Offset,
+    in_flight: i64,
+}
+
+impl Plan {
+    fn skip_to(&mut self, offset: Offset) {
+        if offset > self.next {
+            self.actions.push((self.next..offset, Action::Skip));
+            self.next = offset;
+        }
+    }
+}
+
+impl SharePartition {
+    /// The first offsets from `from` on that can be acquired, if the log has them.
+    pub fn next_available(&self, from: Offset) -> Option<Range<Offset>> {
+        let (mut offsets, run) = self
+            .overlapping(&(from..Offset::MAX))
+            .find(|(_, run)| run.state == State::Available)?;
+        if run.is_open_ended() {
+            offsets.end =
+                offsets.start.saturating_add(self.policy.max_in_flight - self.in_flight());
+        }
+        Some(offsets).filter(|it| !it.is_empty())
+    }
+
+    /// Locks available records of `slice` and adds them to `out`. Markers, aborted records and gaps become complete.
+    /// Returns the offset at which to read on, or `None` if a limit was reached.
+    pub fn acquire(
+        &mut self,
+        slice: &LogSlice,
+        demand: &mut Demand,
+        out: &mut Acquired,
+        now: Duration,
+    ) -> Option<Offset> {
+        let mut plan = Plan { actions: Vec::new(), next: slice.from, in_flight: self.in_flight() };
+        let mut present = Vec::new();
+        let mut continues = true;
+        for chunk in slice.records.chunks() {
+            // The bytes of consecutive batches that are sent.
+            let mut sent = 0..0;
+            for batch in Batches::new(chunk).flatten() {
+                let (header, wanted) = (batch.header(), demand.records);
+                continues &= wanted > 0 && (!demand.has_records || header.size <= demand.bytes);
+                if !continues {
+                    break;
+                }
+                present.clear();
+                if !header.is_control() && !slice.aborted.hold(header) {
+                    record_offsets(&batch, &mut present);
+                }
+                continues = self.plan_batch(&present, demand, &mut plan);
+                if continues {
+                    plan.skip_to(header.next_offset());
+                }
+                if demand.records < wanted {
+                    demand.bytes = demand.bytes.saturating_sub(header.size);
+                } else {
+                    out.send(chunk, sent.clone());
+                    sent.start = sent.end + header.size;
+                }
+                sent.end += header.size;
+            }
+            out.send(chunk, sent);
+        }
+        let until = now + self.policy.lock_duration;
+        self.update(&plan.actions, |run, action, _| match action {
+            _ if run.state != State::Available => {}
+            Action::Skip => run.state = State::Complete,
+            Action::Lock => {
+                run.deliveries = run.deliveries.saturating_add(1);
+                run.state = State::Acquired { member: Arc::clone(&demand.member), until };
+                out.push(&run.offsets, run.deliveries);
+            }
+        });
+        (continues && !demand.is_met()).then_some(plan.next)
+    }
+
+    /// Returns whether all available records of the batch were taken.
+    fn plan_batch(&self, present: &[Range<Offset>], demand: &mut Demand, plan: &mut Plan) -> bool {
+        let may_exceed = !demand.is_strict && plan.in_flight < self.policy.max_in_flight;
+        let max_in_flight = if may_exceed { IN_FLIGHT_MAX } else { self.policy.max_in_flight };
+        for offsets in present {
+            plan.skip_to(offsets.start);
+            let runs = self.overlapping(&(plan.next..offsets.end));
+            for (part, run) in runs.filter(|(_, run)| run.state == State::Available) {
+                // A last attempt is delivered alone, so that a record that crashes workers takes no others with it.
+                let is_last = i32::from(run.deliveries) + 1 >= self.policy.delivery_limit;
+                let mut count = match (is_last, demand.is_strict) {
+                    (true, _) => i64::from(!demand.has_records),
+                    (false, true) => demand.records.min(part.end - part.start),
+                    (false, false) => part.end - part.start,
+                };
+                if run.is_open_ended() {
+                    count = count.min(max_in_flight - plan.in_flight).max(0);
+                    plan.in_flight += count;
+                }
+                if count > 0 {
+                    plan.actions.push((part.start..part.start + count, Action::Lock));
+                    demand.records = if is_last { 0 } else { demand.records - count };
+                    demand.has_records = true;
+                }
+                if is_last || part.start + count < part.end {
+                    return false;
+                }
+            }
+            plan.next = plan.next.max(offsets.end);
+        }
+        true
+    }
+}
+
+/// Lists the offsets at which a batch has records.
+fn record_offsets(batch: &Batch<'_>, out: &mut Vec<Range<Offset>>) {
+    let header = batch.header();
+    let all = header.base_offset..header.next_offset();
+    if header.record_count == 0 {
+        return;
+    }
+    if i64::from(header.record_count) < all.end - all.start {
+        let scanned = scan(batch, |record| match out.last_mut() {
+            Some(last) if last.end == record.offset => last.end += 1,
+            _ => out.push(record.offset..record.offset + 1),
+        });
+        if scanned.is_ok() {
+            return;
+        }
+        // Nothing is skipped because of a batch that cannot be parsed.
+        out.clear();
+    }
+    out.push(all);
+}

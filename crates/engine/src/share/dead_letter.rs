@@ -1,0 +1,105 @@
+//! Builds the records of a dead-letter topic (KIP-1191).
+
+use bytes::BytesMut;
+use wire::record::{BatchBuilder, Batches, HEADER_LEN, Limits, Record};
+
+use super::{Cause, PendingRange};
+use crate::{Offset, TopicPartition};
+
+/// Records of a batch that decompresses to more than this are not copied.
+const DECOMPRESSED_MAX: usize = 32 << 20;
+/// Upper bounds for the length fields of a record and of a header.
+const RECORD_OVERHEAD: usize = 32;
+const HEADER_OVERHEAD: usize = 10;
+
+/// Describes one batch for a dead-letter topic.
+#[derive(Clone, Debug)]
+pub struct DeadLetters {
+    /// The share group.
+    pub group: String,
+    /// The partition of the failed records.
+    pub source: TopicPartition,
+    /// The failed records, ascending.
+    pub ranges: Vec<PendingRange>,
+    /// The largest batch that the topic accepts.
+    pub max_bytes: usize,
+    /// The timestamp of the new records.
+    pub timestamp: i64,
+}
+
+impl DeadLetters {
+    /// Builds a batch for the offsets below `end`, as far as they fit, and returns the offset that it reached.
+    /// A record that is not in `originals`, or is too large to copy, is represented by the headers alone.
+    pub fn build(&self, originals: &wire::Records, end: Offset) -> (BytesMut, Offset) {
+        let mut out = BatchBuilder::default();
+        let reached = self.fill(&mut out, originals, end).err().unwrap_or(end);
+        (out.finish(), reached)
+    }
+
+    /// The error is the first offset that does not fit.
+    fn fill(
+        &self,
+        out: &mut BatchBuilder,
+        originals: &wire::Records,
+        end: Offset,
+    ) -> Result<(), Offset> {
+        let offsets =
+            self.ranges.iter().flat_map(|range| range.offsets.clone().map(move |it| (it, range)));
+        let mut offsets = offsets.take_while(|(offset, _)| *offset < end).peekable();
+        for batch in originals.chunks().flat_map(|chunk| Batches::new(chunk).flatten()) {
+            if offsets.peek().is_none_or(|(offset, _)| *offset >= batch.header().next_offset()) {
+                continue;
+            }
+            let Ok(records) = batch.records(Limits { output_max: DECOMPRESSED_MAX }) else {
+                continue;
+            };
+            for record in records.iter().flatten() {
+                while let Some((offset, range)) = offsets.next_if(|(it, _)| *it <= record.offset) {
+                    self.push(out, offset, range, Some(&record).filter(|it| it.offset == offset))?;
+                }
+            }
+        }
+        offsets.try_for_each(|(offset, range)| self.push(out, offset, range, None))
+    }
+
+    fn push(
+        &self,
+        out: &mut BatchBuilder,
+        offset: Offset,
+        range: &PendingRange,
+        original: Option<&Record<'_>>,
+    ) -> Result<(), Offset> {
+        // Applications match on Kafka's two messages.
+        let message = match range.archiving {
+            Some(Cause::Rejected) => "Offset rejected by client.",
+            _ => "Offset delivery count exceeded the threshold.",
+        };
+        let context: [(&str, &str); 6] = [
+            ("__dlq.errors.topic", &self.source.topic),
+            ("__dlq.errors.partition", &self.source.partition.to_string()),
+            ("__dlq.errors.offset", &offset.to_string()),
+            ("__dlq.errors.group", &self.group),
+            ("__dlq.errors.delivery.count", &range.deliveries.to_string()),
+            ("__dlq.errors.message", message),
+        ];
+        let copied = original.into_iter().flat_map(Record::headers);
+        let headers: Vec<_> = copied
+            .filter(|it| !it.key.starts_with(b"__dlq.errors."))
+            .map(|it| (it.key, it.value))
+            .chain(context.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))))
+            .collect();
+        let (key, value) = original.map_or((None, None), |it| (it.key, it.value));
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let header_bytes: usize =
+            headers.iter().map(|(name, value)| name.len() + len(*value) + HEADER_OVERHEAD).sum();
+        let size = RECORD_OVERHEAD + len(key) + len(value) + header_bytes;
+        if original.is_some() && HEADER_LEN + size > self.max_bytes {
+            return self.push(out, offset, range, None);
+        }
+        if out.count() > 0 && out.plain_size() + size > self.max_bytes {
+            return Err(offset);
+        }
+        out.push_parts(self.timestamp, key, value, headers);
+        Ok(())
+    }
+}

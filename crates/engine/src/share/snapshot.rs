@@ -1,0 +1,100 @@
+//! The durable state of a share partition: the offsets whose delivery is not complete.
+
+use std::ops::Range;
+
+use crate::Offset;
+
+/// Why a record goes to the dead-letter topic. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// It reached the delivery limit.
+    DeliveryLimit = 3,
+    /// A member rejected it.
+    Rejected = 5,
+}
+
+/// Consecutive offsets in the same state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingRange {
+    /// The offsets.
+    pub offsets: Range<Offset>,
+    /// Delivery attempts that have ended.
+    pub deliveries: i16,
+    /// Set if the records wait for the dead-letter topic instead of a member.
+    pub archiving: Option<Cause>,
+}
+
+/// A range as it is sent and stored: first offset, last offset, state and delivery count.
+type Row = (Offset, Offset, i8, i16);
+
+/// Ascending, disjoint ranges. The last one is open-ended and was never delivered. Empty until the group has a
+/// position in the partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot(pub(super) Vec<PendingRange>);
+
+impl Snapshot {
+    /// Everything from `offset` on is still to be delivered.
+    pub fn starting_at(offset: Offset) -> Self {
+        let offsets = offset.min(Offset::MAX - 1)..Offset::MAX;
+        Self(vec![PendingRange { offsets, deliveries: 0, archiving: None }])
+    }
+
+    /// The inverse of [`Self::rows`]; `None` if the rows are inconsistent.
+    pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Option<Self> {
+        let (mut ranges, mut end) = (Vec::new(), 0);
+        for (first, last, state, deliveries) in rows {
+            if first < end || last < first || deliveries < 0 {
+                return None;
+            }
+            end = last.checked_add(1)?;
+            let archiving = match state {
+                0 => None,
+                _ => Some(
+                    [Cause::DeliveryLimit, Cause::Rejected]
+                        .into_iter()
+                        .find(|it| *it as i8 == state)?,
+                ),
+            };
+            ranges.push(PendingRange { offsets: first..end, deliveries, archiving });
+        }
+        let is_open =
+            |it: &PendingRange| (end, it.deliveries, it.archiving) == (Offset::MAX, 0, None);
+        ranges.last().is_none_or(is_open).then_some(Self(ranges))
+    }
+
+    /// The ranges for encoding.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = Row> {
+        self.0.iter().map(|it| {
+            let state = it.archiving.map_or(0, |cause| cause as i8);
+            (it.offsets.start, it.offsets.end - 1, state, it.deliveries)
+        })
+    }
+
+    /// The first offset that is not complete.
+    pub fn start(&self) -> Option<Offset> {
+        self.0.first().map(|it| it.offsets.start)
+    }
+
+    /// How many offsets after the start are complete.
+    pub fn completed(&self) -> i64 {
+        self.0.windows(2).map(|pair| pair[1].offsets.start - pair[0].offsets.end).sum()
+    }
+
+    /// Whether records wait for the dead-letter topic.
+    pub fn is_archiving(&self) -> bool {
+        self.0.iter().any(|it| it.archiving.is_some())
+    }
+
+    /// Drops the state of offsets from `log_end` on, which new records will reuse.
+    #[must_use]
+    pub fn truncated(mut self, log_end: Offset) -> Self {
+        if self.0.last().is_some_and(|it| it.offsets.start > log_end) {
+            self.0.retain_mut(|it| {
+                it.offsets.end = it.offsets.end.min(log_end);
+                !it.offsets.is_empty()
+            });
+            self.0.extend(Self::starting_at(log_end).0);
+        }
+        self
+    }
+}

@@ -1,0 +1,198 @@
+//! Delivery against a model with one entry per offset, and the edge cases of acquisition and dead letters.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use proptest::prelude::*;
+use wire::record::{BatchBuilder, Batches, Limits, NewRecord};
+
+use super::*;
+use crate::TopicPartition;
+
+const POLICY: Policy = Policy {
+    lock_duration: Duration::from_secs(10),
+    delivery_limit: 3,
+    max_in_flight: 25,
+    allows_renewal: true,
+    has_dead_letter_topic: true,
+    is_read_committed: false,
+};
+const MEMBERS: [&str; 2] = ["a", "b"];
+
+/// Batches of ten records, whose values have as many bytes as ten times their offset.
+fn log(bases: &[i64]) -> LogSlice {
+    let mut bytes = BytesMut::new();
+    for base in bases {
+        let mut batch = BatchBuilder::default();
+        batch.base_offset = *base;
+        for offset in *base..base + 10 {
+            batch.push(&NewRecord::new("key", vec![0; 10 * offset as usize], 1));
+        }
+        bytes.extend_from_slice(&batch.finish());
+    }
+    LogSlice { from: 0, records: bytes.freeze().into(), aborted: Default::default() }
+}
+
+fn demand(member: &str, records: i64, is_strict: bool) -> Demand {
+    Demand { member: member.into(), records, bytes: 1 << 20, is_strict, has_records: false }
+}
+
+fn fetch(
+    partition: &mut SharePartition,
+    log: &LogSlice,
+    mut demand: Demand,
+    now: u64,
+) -> Vec<(i64, i64, i16)> {
+    let mut out = Acquired::default();
+    partition.acquire(log, &mut demand, &mut out, Duration::from_secs(now));
+    let sent = out
+        .records
+        .chunks()
+        .flat_map(|it| Batches::new(it))
+        .map(|it| it.unwrap().header().base_offset / 10);
+    let mut needed: Vec<_> =
+        out.ranges.iter().flat_map(|it| it.first_offset / 10..=it.last_offset / 10).collect();
+    needed.dedup();
+    assert!(sent.eq(needed), "exactly the batches with acquired records are sent");
+    out.ranges.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
+}
+
+fn ack(partition: &mut SharePartition, member: &str, batch: (i64, i64, &[i8]), now: u64) -> bool {
+    let acks = Acknowledgements::parse([batch], true).unwrap();
+    partition.acknowledge(member, &acks, Duration::from_secs(now)).is_ok()
+}
+
+fn fresh() -> SharePartition {
+    SharePartition::restore(&Snapshot::starting_at(0), POLICY)
+}
+
+#[test]
+fn limits_are_exceeded_only_to_finish_a_batch_and_complete_records_do_not_count() {
+    let (p, log) = (&mut fresh(), &log(&[0, 10, 20, 50, 60]));
+    assert_eq!(fetch(p, log, demand("a", 1, true), 0), [(0, 0, 1)]);
+    assert_eq!(fetch(p, log, Demand { bytes: 0, ..demand("b", 99, false) }, 0), [(1, 9, 1)]);
+    assert_eq!(fetch(p, log, demand("b", 99, false), 0), [(10, 29, 1)]);
+    assert_eq!(p.next_available(0), None);
+    assert!(ack(p, "b", (1, 29, &[1]), 0));
+    assert_eq!(fetch(p, log, demand("b", 1, false), 0), [(50, 59, 1)]);
+    assert_eq!((p.snapshot().start(), p.snapshot().completed()), (Some(0), 49));
+    assert!(p.snapshot().truncated(7).rows().eq([(0, 0, 0, 0), (7, i64::MAX - 1, 0, 0)]));
+}
+
+#[test]
+fn a_last_attempt_is_delivered_alone() {
+    let (p, log) = (&mut fresh(), &log(&[0]));
+    for expected in [(0, 9, 1), (0, 9, 2), (0, 0, 3), (1, 1, 3)] {
+        assert_eq!(fetch(p, log, demand("a", 99, false), 0), [expected]);
+        p.release_member("a");
+    }
+}
+
+#[test]
+fn malformed_acknowledgements_and_snapshots_are_rejected() {
+    let cases: [&[(i64, i64, &[i8])]; 7] = [
+        &[(-1, 0, &[1])],
+        &[(2, 1, &[1])],
+        &[(0, i64::MAX, &[1])],
+        &[(0, 0, &[])],
+        &[(0, 2, &[1, 1])],
+        &[(0, 0, &[4])],
+        &[(0, 5, &[1]), (5, 6, &[1])],
+    ];
+    for case in cases {
+        assert!(Acknowledgements::parse(case.iter().copied(), false).is_err(), "{case:?}");
+    }
+    let open = i64::MAX - 1;
+    for row in [(0, 5, 0, 0), (-1, open, 0, 0), (0, open, 3, 0), (0, i64::MAX, 0, 0)] {
+        assert_eq!(Snapshot::from_rows([row]), None, "{row:?}");
+    }
+}
+
+#[test]
+fn dead_letters_fit_the_topic_and_omit_only_missing_or_oversized_content() {
+    let (originals, mut values, mut next) = (log(&[10, 90]).records, Vec::new(), 9);
+    while next < 91 {
+        let letters = DeadLetters {
+            group: "g".into(),
+            source: TopicPartition::new("jobs", 0),
+            ranges: vec![PendingRange {
+                offsets: next..91,
+                deliveries: 1,
+                archiving: Some(Cause::Rejected),
+            }],
+            max_bytes: 1000,
+            timestamp: 1,
+        };
+        let batch;
+        (batch, next) = letters.build(&originals, 100);
+        assert!(batch.len() <= 1000);
+        let records =
+            Batches::new(&batch).next().unwrap().unwrap().records(Limits::default()).unwrap();
+        values.extend(records.iter().map(|it| it.unwrap().value.map(<[u8]>::len)));
+    }
+    assert!(values.into_iter().eq((9..91).map(|it| (10..20).contains(&it).then_some(it * 10))));
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Model {
+    Available,
+    Locked(usize, u64),
+    Archiving,
+    Complete,
+}
+
+proptest! {
+    #[test]
+    fn ranges_behave_like_individual_records(
+        steps in prop::collection::vec((0..8, 0..2usize, 0..36usize, prop::collection::vec(1..5i8, 1..4)), 1..120),
+    ) {
+        check_against_model(steps);
+    }
+}
+
+fn check_against_model(steps: Vec<(i32, usize, usize, Vec<i8>)>) {
+    let (mut p, log, mut model) = (fresh(), log(&[0, 10, 20, 30]), [(Model::Available, 0); 40]);
+    let released = |count| if count < 3 { Model::Available } else { Model::Archiving };
+    for (now, (action, member, at, types)) in (0..).zip(steps) {
+        if action < 2 {
+            for (first, last, count) in
+                fetch(&mut p, &log, demand(MEMBERS[member], at as i64, action == 0), now)
+            {
+                for entry in &mut model[first as usize..=last as usize] {
+                    assert_eq!(*entry, (Model::Available, count - 1));
+                    *entry = (Model::Locked(member, now + 10), count);
+                }
+            }
+        } else {
+            let entries = &mut model[at..at + types.len()];
+            let is_valid =
+                entries.iter().all(|it| matches!(it.0, Model::Locked(by, _) if by == member));
+            let batch = (at as i64, (at + types.len() - 1) as i64, &types[..]);
+            assert_eq!(ack(&mut p, MEMBERS[member], batch, now), is_valid);
+            for ((state, count), kind) in entries.iter_mut().zip(types).filter(|_| is_valid) {
+                let outcomes = [
+                    Model::Complete,
+                    released(*count),
+                    Model::Archiving,
+                    Model::Locked(member, now + 10),
+                ];
+                *state = outcomes[kind as usize - 1];
+            }
+        }
+        p.expire(Duration::from_secs(now));
+        let snapshot = Snapshot::from_rows(p.snapshot().rows()).unwrap();
+        for (offset, (state, count)) in (0..).zip(&mut model) {
+            if matches!(*state, Model::Locked(_, until) if until <= now) {
+                *state = released(*count);
+            }
+            let stored = snapshot.0.iter().find(|it| it.offsets.contains(&offset));
+            let expected = match state {
+                Model::Available => Some((false, *count)),
+                Model::Locked(..) => Some((false, *count - 1)),
+                Model::Archiving => Some((true, *count)),
+                Model::Complete => None,
+            };
+            assert_eq!(stored.map(|it| (it.archiving.is_some(), it.deliveries)), expected);
+        }
+    }
+}
