@@ -94,6 +94,7 @@ fn failure(code: i16) -> Option<Failure> {
         // Steps of joining a group, and of a follower's way.
         ErrorCode::RebalanceInProgress
         | ErrorCode::MemberIdRequired
+        | ErrorCode::StaleMemberEpoch
         | ErrorCode::OffsetMovedToTieredStorage => Some(Failure::Retriable),
         code if code.is_retriable() => Some(Failure::Retriable),
         _ => Some(Failure::Refused),
@@ -152,6 +153,10 @@ codes! {
     SyncGroupResponse { [] }
     HeartbeatResponse { [] }
     LeaveGroupResponse { [] [members] }
+    ConsumerGroupHeartbeatResponse { [] }
+    ConsumerGroupDescribeResponse { [groups] }
+    StreamsGroupHeartbeatResponse { [] }
+    StreamsGroupDescribeResponse { [groups] }
     DescribeGroupsResponse { [groups] }
     ListGroupsResponse { [] }
     DeleteGroupsResponse { [results] }

@@ -311,6 +311,7 @@ mod tests {
     fn groups_beyond_the_bound_are_told_together() {
         let group = |name: &str, members| Progress {
             group: name.into(),
+            kind: engine::group::GroupType::Classic,
             state: GroupState::Stable,
             members,
             committed_at_ms: None,

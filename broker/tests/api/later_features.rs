@@ -25,15 +25,19 @@ fn only_implemented_features_are_supported_and_finalized() {
     with_broker(async |peer| {
         for version in 3..=5 {
             let answer = peer.ask(hello(), version).await;
-            let supported = answer.supported_features.iter().map(|it| &*it.name);
+            let mut supported: Vec<_> =
+                answer.supported_features.iter().map(|it| &*it.name).collect();
+            supported.sort_unstable();
             let finalized = answer.finalized_features.iter().map(|it| &*it.name);
-            let names = ["klamm.metadata.version", "share.version", "transaction.version"];
+            let names = [
+                "group.version",
+                "klamm.metadata.version",
+                "share.version",
+                "streams.version",
+                "transaction.version",
+            ];
             // Version 3 cannot express a feature whose lowest level is 0.
-            assert!(supported.eq(names.into_iter().take(if version < 4 {
-                1
-            } else {
-                names.len()
-            })));
+            assert_eq!(supported, if version < 4 { &names[1..2] } else { &names[..] });
             assert!(finalized.eq(names));
             assert!(!answer.zk_migration_ready);
         }
@@ -46,7 +50,7 @@ fn what_is_not_served_is_not_advertised() {
         let answer = peer.ask(hello(), 5).await;
         let told: Vec<i16> = answer.api_keys.iter().map(|one| one.api_key).collect();
         for later in [
-            ApiKey::ConsumerGroupHeartbeat,
+            ApiKey::StreamsGroupTopologyDescriptionUpdate,
             ApiKey::WriteShareGroupState,
             ApiKey::GetTelemetrySubscriptions,
         ] {
@@ -78,7 +82,7 @@ fn a_batch_of_a_transaction_that_nobody_could_end_holds_up_no_reader() {
 }
 
 #[test]
-fn share_state_and_unknown_key_types_have_no_coordinator() {
+fn share_groups_and_what_nobody_knows_have_no_coordinator() {
     with_broker(async |peer| {
         for version in versions::<FindCoordinatorRequest>().skip(1) {
             for key_type in [2, 9] {

@@ -87,7 +87,17 @@ impl Settings {
                 return Err(conflict(key, value, format_args!("{bound} = {limit}"), hint));
             }
         }
-        self.group(overrides).check_heartbeats("")
+        let group = self.group(overrides);
+        let (topic, prefix) = (&group.dead_letter_topic, &self.groups.dead_letter_prefix);
+        if !topic.is_empty() && !topic.starts_with(prefix) {
+            return Err(conflict(
+                "errors.deadletterqueue.topic.name",
+                topic,
+                format_args!("errors.deadletterqueue.topic.name.prefix = {prefix}"),
+                "choose a topic whose name starts with the prefix",
+            ));
+        }
+        group.check_heartbeats("")
     }
 }
 
@@ -144,6 +154,7 @@ mod tests {
             ("share.session.timeout.ms=5000", "shorter than the session timeout"),
             ("share.auto.offset.reset=by_duration:-PT1H", "by_duration:PT1H"),
             ("errors.deadletterqueue.topic.name=__consumer_offsets", "does not start with __"),
+            ("errors.deadletterqueue.topic.name=failed", "prefix = dlq."),
         ] {
             let error = settings.validate_group(&pairs(text)).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");

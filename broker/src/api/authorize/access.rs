@@ -1,5 +1,6 @@
 //! Checks the ACLs for the client of a request, and writes its audit events.
 
+use engine::group::Principal;
 use engine::security::{Acls, Requester};
 use wire::ErrorCode;
 use wire::acl::Operation::{
@@ -113,14 +114,27 @@ impl RequestContext {
         }
     }
 
+    /// The client's identity, for checks in the group coordinator. `None` if no ACLs apply to it.
+    pub(in crate::api) fn restricted_principal(&self) -> Option<Principal> {
+        (!self.is_unrestricted()).then(|| Principal {
+            name: self.context.session.identity().principal.to_string(),
+            address: self.context.peer.ip(),
+            allow_by_default: self.allows_by_default(),
+        })
+    }
+
+    fn allows_by_default(&self) -> bool {
+        let config = &self.node().security.config;
+        // While authorization is being enabled, a broker that has it may forward to a controller that does not.
+        config.allow_by_default || !config.has_authorizer()
+    }
+
     fn decide(&self, evaluate: impl FnOnce(&Acls, &Requester<'_>) -> bool) -> bool {
         if self.is_unrestricted() {
             return true;
         }
         let (node, identity) = (self.node(), self.context.session.identity());
-        let config = &node.security.config;
-        // While authorization is being enabled, a broker that has it may forward to a controller that does not.
-        let allow_by_default = config.allow_by_default || !config.has_authorizer();
+        let allow_by_default = self.allows_by_default();
         let requester = Requester {
             principal: &identity.principal,
             address: self.context.peer.ip(),

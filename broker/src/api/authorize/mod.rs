@@ -6,6 +6,7 @@
 mod access;
 mod cluster;
 mod groups;
+mod incremental;
 mod partitions;
 mod share;
 mod topics;

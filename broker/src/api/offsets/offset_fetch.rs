@@ -49,8 +49,8 @@ pub(crate) async fn handle(
         if !seen.insert(group.group_id.clone()) {
             continue;
         }
-        // Only the consumer protocol (KIP-848) looks at member id and epoch.
-        let fetched = fetch(&call, &group.group_id, group.topics, request.require_stable);
+        let member = (group.member_id.unwrap_or_default(), group.member_epoch);
+        let fetched = fetch(&call, &group.group_id, member, group.topics, request.require_stable);
         let (topics, error_code) = match fetched.await {
             Ok(topics) => (topics, 0),
             Err(code) => (Vec::new(), number(code)),
@@ -75,7 +75,8 @@ async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> Offset
         });
         topics.collect()
     });
-    let fetched = fetch(call, &request.group_id, asked.clone(), request.require_stable);
+    let fetched =
+        fetch(call, &request.group_id, (Str::EMPTY, -1), asked.clone(), request.require_stable);
     let (topics, error_code) = match fetched.await {
         Ok(topics) => (topics, 0),
         Err(code) if call.version >= GROUP_ERROR_SINCE => (Vec::new(), number(code)),
@@ -92,6 +93,7 @@ async fn one_group(call: &RequestContext, request: OffsetFetchRequest) -> Offset
 async fn fetch(
     call: &RequestContext,
     group: &str,
+    (member_id, epoch): (Str, i32),
     mut asked: Option<Vec<OffsetFetchRequestTopics>>,
     require_stable: bool,
 ) -> Result<Topics, ErrorCode> {
@@ -120,10 +122,11 @@ async fn fetch(
         within(&*call.node().world.clock, commit_timeout(call), settled).await.map_err(code)?;
     }
     let fetched = look(call.shard(), group, move |groups| {
+        groups.check_offset_fetch(&id, &member_id, epoch).map_err(|it| KafkaCode::code(&it))?;
         let unstable = if require_stable { groups.unstable_offsets(&id) } else { BTreeSet::new() };
-        (groups.fetch_offsets(&id, &wanted), unstable)
+        Ok::<_, ErrorCode>((groups.fetch_offsets(&id, &wanted), unstable))
     });
-    let (fetched, unstable) = fetched.await.map_err(code)?;
+    let (fetched, unstable) = fetched.await.map_err(code)??;
     let mut topics = describe(&state, fetched, &unstable, call.version);
     topics.retain(|topic| call.would_allow(Describe, ResourceType::Topic, &topic.name));
     topics.extend(refuse_each(denied, ErrorCode::TopicAuthorizationFailed));

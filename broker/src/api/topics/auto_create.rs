@@ -22,6 +22,14 @@ pub(in crate::api) async fn create(
     let state = call.state();
     let topics: Vec<CreatableTopic> =
         names.into_iter().map(|name| describe(&state, &name)).collect();
+    create_as_specified(call, topics).await
+}
+
+/// As [`create`], with explicit partition counts and settings.
+pub(in crate::api) async fn create_as_specified(
+    call: &RequestContext,
+    topics: Vec<CreatableTopic>,
+) -> BTreeMap<String, (ErrorCode, String)> {
     let request = CreateTopicsRequest {
         topics: topics.clone(),
         timeout_ms: i32::try_from(TIMEOUT.as_millis()).expect("it is seconds"),

@@ -109,7 +109,9 @@ async fn commit(
     };
     let codes = reply.partitions.iter().map(|(_, error)| match error {
         None => ErrorCode::None,
-        Some(GroupError::GroupIdNotFound) if call.version < IDS_SINCE => {
+        Some(GroupError::GroupIdNotFound | GroupError::StaleMemberEpoch)
+            if call.version < IDS_SINCE =>
+        {
             ErrorCode::IllegalGeneration
         }
         Some(error) => KafkaCode::code(error),

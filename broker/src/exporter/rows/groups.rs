@@ -5,11 +5,14 @@ use engine::group::GroupState;
 use super::seconds;
 use crate::metrics::OTHERS;
 
-const STATES: [GroupState; 4] = [
+const STATES: [GroupState; 7] = [
     GroupState::Empty,
     GroupState::PreparingRebalance,
     GroupState::CompletingRebalance,
     GroupState::Stable,
+    GroupState::Assigning,
+    GroupState::Reconciling,
+    GroupState::NotReady,
 ];
 
 metrics! {
@@ -28,6 +31,12 @@ metrics! {
         }
     };
 
+    /// 1 for the type of a group: `classic`, `consumer`, `share` or `streams`.
+    Gauge group_type(group, kind) = |seen, to| {
+        for group in seen.groups.iter().flat_map(|found| &found.groups) {
+            to.of(&[&group.group, group.kind.name()], 1u64);
+        }
+    };
     /// Members of a group.
     Gauge group_members(group) = |seen, to| {
         let Some(found) = &seen.groups else { return };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::incremental::Incremental;
 use super::offset_store::GroupOffsets;
 use super::offsets::CommittedOffset;
 use super::records::GroupRecord;
@@ -53,7 +54,7 @@ impl Group {
                 all = false;
             }
         }
-        if all && self.state == GroupState::Empty && self.pending.is_empty() {
+        if all && self.current_state() == GroupState::Empty && self.pending.is_empty() {
             self.tombstones_of_group(out);
         }
     }
@@ -66,6 +67,10 @@ impl Group {
         config: &GroupConfig,
     ) -> bool {
         let since = match (&self.protocol_type, self.state) {
+            _ if self.incremental.is_some() => {
+                let emptied = self.incremental.as_ref().and_then(Incremental::empty_since_ms);
+                offset.committed_at_ms.max(emptied.unwrap_or(i64::MIN))
+            }
             // Only stores offsets: each counts from its commit.
             (None, _) => offset.committed_at_ms,
             // All count from when the last member left, but for what was committed since: whoever moves a group that
@@ -97,6 +102,9 @@ impl Group {
         for reset in &self.resets {
             out.push(GroupRecord::reset_tombstone(&self.id, &reset.token));
         }
+        for record in self.incremental.iter().flat_map(Incremental::tombstones) {
+            out.push(record);
+        }
         out.push(GroupRecord::group_tombstone(&self.id));
     }
 
@@ -119,7 +127,7 @@ impl Group {
 
     /// Tombstones for all of it.
     pub(super) fn delete(&self, offsets: &GroupOffsets) -> Result<Vec<GroupRecord>, GroupError> {
-        if self.state != GroupState::Empty {
+        if self.current_state() != GroupState::Empty {
             return Err(GroupError::NonEmptyGroup);
         }
         let mut out = Tombstones { records: Vec::new(), room: usize::MAX, full: false };

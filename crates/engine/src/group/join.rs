@@ -87,7 +87,7 @@ impl JoinRequest {
     }
 
     /// Protocols by name, the first of each name.
-    fn distinct_protocols(&self) -> Vec<(Arc<str>, Bytes)> {
+    pub(super) fn distinct_protocols(&self) -> Vec<(Arc<str>, Bytes)> {
         let mut protocols: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(self.protocols.len());
         let mut seen = std::collections::BTreeSet::new();
         for (name, metadata) in &self.protocols {
@@ -99,7 +99,7 @@ impl JoinRequest {
     }
 
     /// `client id or instance id`, dash, a random UUID.
-    fn new_member_id(&self) -> Arc<str> {
+    pub(super) fn new_member_id(&self) -> Arc<str> {
         let mut id = self.instance_id.as_ref().unwrap_or(&self.client_id).to_string();
         let hex = format!("{:032x}", self.fresh_id);
         for (at, digit) in hex.chars().enumerate() {
@@ -188,7 +188,6 @@ impl Group {
     fn has_room_for(&self, member_id: &str, config: &GroupConfig) -> bool {
         let member = self.members.get(member_id);
         match self.state {
-            GroupState::Empty => true,
             GroupState::PreparingRebalance => {
                 member.is_some_and(|member| member.joining.is_some())
                     || self.joining() < config.max_size
@@ -196,6 +195,7 @@ impl Group {
             GroupState::CompletingRebalance | GroupState::Stable => {
                 member.is_some() || self.members.len() < config.max_size
             }
+            _ => true,
         }
     }
 
@@ -253,12 +253,12 @@ impl Group {
         // Now it has told all that it knows.
         member.is_restored = false;
         let stay = match self.state {
-            GroupState::Empty => unreachable!("an empty group has no members"),
             GroupState::PreparingRebalance => false,
             // It may have missed the answer to its join.
             GroupState::CompletingRebalance => same,
             // A leader that joins again wants to assign again.
             GroupState::Stable => same && !self.is_leader(id),
+            _ => unreachable!("an empty group has no members"),
         };
         if stay {
             return Some(self.joined(id));
@@ -336,7 +336,6 @@ impl Group {
         self.renew_session(new, step.now);
         self.update_member(token, request, new, protocols, step);
         match self.state {
-            GroupState::Empty => unreachable!("an empty group has no members"),
             GroupState::PreparingRebalance => self.maybe_complete_join(step),
             // The leader may be assigning to the old id right now.
             GroupState::CompletingRebalance => self.prepare_rebalance(step),
@@ -359,6 +358,7 @@ impl Group {
                 self.answer_join(new, reply, step);
                 step.records.push(GroupRecord::of_group(self));
             }
+            _ => unreachable!("an empty group has no members"),
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::{Offset, TopicId, TopicPartition};
 pub struct Progress {
     /// Its id.
     pub group: Arc<str>,
+    /// Its type.
+    pub kind: super::GroupType,
     /// What it is doing.
     pub state: GroupState,
     /// How many members it has.
@@ -140,8 +142,9 @@ impl Group {
         });
         Progress {
             group: Arc::clone(&self.id),
-            state: self.state,
-            members: self.members.len(),
+            kind: self.kind(),
+            state: self.current_state(),
+            members: self.member_count(),
             committed_at_ms: offsets.values().map(|it| it.committed_at_ms).max(),
             positions: positions.filter(|position| position.offset >= 0).collect(),
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::incremental::Incremental;
 use super::state::{Group, JoinTimer, Step};
 use super::{
     GroupError, GroupState, HeartbeatRequest, JoinReply, LeaveReply, LeaveRequest, LeavingMember,
@@ -36,9 +37,9 @@ impl Group {
         }
         self.renew_session(&member.member_id, now);
         match self.state {
-            GroupState::Empty => unreachable!("an empty group has no members"),
             GroupState::PreparingRebalance => Err(GroupError::RebalanceInProgress),
             GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
+            _ => unreachable!("an empty group has no members"),
         }
     }
 
@@ -68,7 +69,7 @@ impl Group {
                     self.prepare_rebalance(step);
                 }
                 GroupState::PreparingRebalance => self.maybe_complete_join(step),
-                GroupState::Stable | GroupState::CompletingRebalance | GroupState::Empty => {}
+                _ => {}
             }
         }
         LeaveReply { error: None, members }
@@ -79,6 +80,11 @@ impl Group {
         leaving: &LeavingMember,
         step: &mut Step<'_>,
     ) -> Result<(), GroupError> {
+        if let Some(group) = &mut self.incremental
+            && !self.pending.contains_key(&leaving.member_id)
+        {
+            return group.leave(leaving, step.now);
+        }
         let instance_id = leaving.instance_id.as_deref();
         if leaving.member_id.is_empty() {
             // An administrator removes a static member.
@@ -105,6 +111,9 @@ impl Group {
 
     /// Starts the timers of members that came from the log.
     pub(super) fn start_timers(&mut self, step: &mut Step<'_>) {
+        if let Some(group) = &mut self.incremental {
+            return group.start_timers(step);
+        }
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             self.renew_session(&id, step.now);
@@ -117,6 +126,9 @@ impl Group {
     /// For so long nobody could be served: all that is due comes so much later. A session that was kept up all the same
     /// does not become longer than it is.
     pub(super) fn put_off(&mut self, pause: Duration, now: Now) {
+        if let Some(group) = &mut self.incremental {
+            group.extend_deadlines(pause);
+        }
         for member in self.members.values_mut() {
             let later = member.deadline.saturating_add(pause);
             let whole = now.after(member.session_timeout);
@@ -132,6 +144,9 @@ impl Group {
 
     /// Does all that is due, in the order of the deadlines, then finds out when to wake next.
     pub(super) fn on_time(&mut self, step: &mut Step<'_>) {
+        if let Some(group) = &mut self.incremental {
+            group.expire_members(step.now);
+        }
         for (_, due) in self.due(step.now.tick) {
             match due {
                 Due::Pending(id) => {
@@ -173,6 +188,7 @@ impl Group {
             .chain(self.pending.values().copied())
             .chain(self.join_timer.map(JoinTimer::at))
             .chain(self.sync_deadline)
+            .chain(self.incremental.as_ref().and_then(Incremental::earliest_deadline))
             .min()
     }
 
@@ -188,7 +204,7 @@ impl Group {
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(step),
             GroupState::PreparingRebalance => self.complete_if_all_joined(step),
-            GroupState::Empty => unreachable!("an empty group has no members"),
+            _ => unreachable!("an empty group has no members"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Consumer groups: the classic protocol and committed offsets, as a machine.
+//! Groups and committed offsets, as a state machine. The consumer and streams protocols are in `incremental`.
 //!
 //! ```text
 //!   request + token ─► Groups::step ─┐
@@ -26,6 +26,7 @@ mod cluster;
 mod error;
 mod expire;
 mod fetch;
+mod incremental;
 mod join;
 mod lag;
 mod membership;
@@ -44,6 +45,7 @@ mod transactional;
 
 pub use cluster::ClusterView;
 pub use error::GroupError;
+pub use incremental::{Caller, HeartbeatError, Principal, StreamsReply};
 pub use lag::{Lag, Position, Progress, Readable};
 pub use records::{EncodedRecord, RecordError};
 pub use reply::{
@@ -116,12 +118,11 @@ impl Default for GroupConfig {
 /// nothing, the host asks for no step. When an append fails all the same, memory is ahead of the log: the host takes
 /// the open tokens with [`Groups::close`], answers them and the unreleased replies with `NOT_COORDINATOR`, and loads
 /// the partition anew.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 #[must_use = "records must be appended and replies sent"]
 pub struct Effects {
     /// To append, timestamp = the wall clock of the step. Their bytes stay within
-    /// [`GroupConfig::max_batch_bytes`], except when a big group is deleted: such tombstones may be
-    /// cut into several batches.
+    /// [`GroupConfig::max_batch_bytes`], except when a large group is deleted, converted or emptied.
     pub records: Vec<EncodedRecord>,
     /// To send.
     pub replies: Vec<(Token, Reply)>,
@@ -176,6 +177,7 @@ impl Groups {
         }
         match GroupRecord::decode(record)? {
             Some(GroupRecord::Group { group, value: Some(stored) }) => self.restore(&group, stored),
+            Some(GroupRecord::Encoded(record)) => self.replay_incremental(&record)?,
             Some(record) => self.write(record),
             None => {}
         }
@@ -203,6 +205,14 @@ impl Groups {
             return effects;
         }
         let (reply, (records, mut replies)) = match request {
+            Request::ConsumerHeartbeat(request, caller) => {
+                let (result, gathered) = self.consumer_heartbeat(&request, &caller, now);
+                (Some(Reply::ConsumerHeartbeat(result)), gathered)
+            }
+            Request::StreamsHeartbeat(request, caller) => {
+                let (result, gathered) = self.streams_heartbeat(&request, &caller, now);
+                (Some(Reply::StreamsHeartbeat(result.map(Box::new))), gathered)
+            }
             Request::Join(request) => (None, self.join(token, &request, now)),
             Request::Sync(request) => self.sync(token, request, now),
             Request::Leave(request) => self.leave(&request, now),
@@ -236,7 +246,10 @@ impl Groups {
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Result<(), GroupError> {
         self.check_group(&request.group).map_err(to_member)?;
         let (alive, _) =
-            self.touch(&request.group, now, |group, step| group.heartbeat(request, step.now));
+            self.touch(&request.group, now, |group, step| match &mut group.incremental {
+                Some(group) => group.classic_heartbeat(&request.member, step),
+                None => group.heartbeat(request, step.now),
+            });
         alive
     }
 
@@ -309,10 +322,10 @@ impl Groups {
         (self.finish_tombstones(out.records), out.full)
     }
 
-    /// What one group looks like; `None` if it does not exist (DescribeGroups answers state `Dead`,
+    /// What a classic group looks like; `None` if it does not exist (DescribeGroups answers state `Dead`,
     /// from version 6 on `GROUP_ID_NOT_FOUND`).
     pub fn describe(&self, group: &str) -> Option<Description> {
-        self.groups.get(group).map(Group::describe)
+        self.groups.get(group).filter(|it| it.incremental.is_none()).map(Group::describe)
     }
 
     /// All groups. The host filters by state and type.
@@ -346,6 +359,9 @@ impl Groups {
                 Some(GroupError::InconsistentGroupProtocol)
             }
             Ok(()) if is_new && !request.member_id.is_empty() => Some(GroupError::UnknownMemberId),
+            Ok(()) if group.is_some_and(|it| it.incremental.is_some() && it.member_count() > 0) => {
+                None
+            }
             Ok(()) => request.lacks_room(group, &self.config),
         };
         if let Some(error) = refused {
@@ -354,7 +370,15 @@ impl Groups {
         }
         self.group_mut(&request.group);
         let ((), gathered) = self.with(&request.group, now, |group, step| {
-            group.join(token, request, is_new, step);
+            if request.member_id.is_empty() {
+                group.convert_empty_to_classic(step);
+            }
+            if group.incremental.is_none() {
+                return group.join(token, request, is_new, step);
+            }
+            let refused = |error| JoinReply::refused(error, Arc::clone(&request.member_id));
+            let reply = group.join_incremental(request, step).unwrap_or_else(refused);
+            step.reply(token, Reply::Join(reply));
         });
         gathered
     }
@@ -362,7 +386,10 @@ impl Groups {
     fn sync(&mut self, token: Token, request: SyncRequest, now: Now) -> (Option<Reply>, Gathered) {
         let id = Arc::clone(&request.group);
         let (parked, gathered) = self.of_member(&id, now, |group, step| {
-            group.sync(token, request, step);
+            match &mut group.incremental {
+                Some(group) => step.reply(token, Reply::Sync(group.classic_sync(&request, step))),
+                None => group.sync(token, request, step),
+            }
             Ok(())
         });
         (parked.err().map(|error| Reply::Sync(Err(error))), gathered)
@@ -385,7 +412,11 @@ impl Groups {
     fn commit(&mut self, request: &CommitRequest, now: Now) -> (Option<Reply>, Gathered) {
         let (reply, gathered) = if self.groups.contains_key(&request.group) {
             self.with(&request.group, now, |group, step| {
-                match group.admit_commit(&request.member, step.now) {
+                let admitted = match &group.incremental {
+                    Some(group) => group.check_commit(request),
+                    None => group.admit_commit(&request.member, step.now),
+                };
+                match admitted {
                     Ok(()) => group.commit(request, step),
                     Err(error) => CommitReply::refused(request, error),
                 }
@@ -473,6 +504,8 @@ impl Groups {
         Step {
             now,
             config: &self.config,
+            cluster: &*self.cluster,
+            cluster_version: self.cluster_version,
             offsets: &self.offsets,
             records: Vec::new(),
             replies: Vec::new(),
@@ -504,6 +537,8 @@ impl Groups {
             if group.wake.is_some_and(|wake| wake <= now.tick) {
                 group.on_time(step);
             }
+            group.flush_incremental(step);
+            group.downgrade_if_due(step);
             result
         })
     }
@@ -518,6 +553,8 @@ impl Groups {
         let mut step = Step {
             now,
             config: &self.config,
+            cluster: &*self.cluster,
+            cluster_version: self.cluster_version,
             offsets: &self.offsets,
             records: Vec::new(),
             replies: Vec::new(),
@@ -525,6 +562,7 @@ impl Groups {
         let group = self.groups.get_mut(id).expect("the caller has looked it up");
         let (before, bytes_before) = (group.wake, group.member_bytes());
         let result = act(group, &mut step);
+        group.flush_incremental(&mut step);
         self.member_bytes = self.member_bytes - bytes_before + group.member_bytes();
         if group.wake != before {
             if let Some(before) = before {

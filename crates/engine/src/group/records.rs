@@ -6,7 +6,7 @@
 //! | 2 | group | generation, protocol, leader, members | 3, which every Kafka since 2.3 reads |
 //! | 10000 | group, token | generation, time, moved offsets | 0, ours; Kafka's tools skip it |
 //!
-//! Keys of other versions (KIP-848 groups) are skipped on load.
+//! Consumer and streams groups are in `incremental/records.rs`. Unknown keys are skipped on load.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -298,7 +298,11 @@ fn shared(text: &Str) -> Arc<str> {
     Arc::from(text.as_str())
 }
 
-fn versioned(version: i16, message: &impl Message, at: i16) -> Result<Bytes, EncodeError> {
+pub(super) fn versioned(
+    version: i16,
+    message: &impl Message,
+    at: i16,
+) -> Result<Bytes, EncodeError> {
     let mut w = Writer::new();
     w.i16(version);
     message.encode(&mut w, at)?;
@@ -332,11 +336,11 @@ fn decode_offset(mut value: Reader, topic_id: TopicId) -> Result<CommittedOffset
     })
 }
 
-fn millis(duration: Duration) -> i32 {
+pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-fn duration(millis: i32) -> Duration {
+pub(super) fn duration(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or_default())
 }
 

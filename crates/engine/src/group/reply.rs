@@ -5,12 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::GroupError;
+use super::{GroupError, HeartbeatError, StreamsReply};
 use crate::{Offset, TopicId, TopicPartition};
 
 /// The answer to one [`super::Request`], variant by variant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(Result<wire::ConsumerGroupHeartbeatResponse, HeartbeatError>),
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(Result<Box<StreamsReply>, HeartbeatError>),
     /// JoinGroup.
     Join(JoinReply),
     /// SyncGroup.
@@ -123,6 +127,12 @@ pub enum GroupState {
     CompletingRebalance,
     /// Every member has its assignment, or can get it.
     Stable,
+    /// A consumer or streams group waits for a new target assignment.
+    Assigning,
+    /// Some members have not reached their targets.
+    Reconciling,
+    /// The topics of a streams group are missing or incorrectly partitioned.
+    NotReady,
 }
 
 impl fmt::Display for GroupState {
@@ -132,6 +142,9 @@ impl fmt::Display for GroupState {
             Self::PreparingRebalance => "PreparingRebalance",
             Self::CompletingRebalance => "CompletingRebalance",
             Self::Stable => "Stable",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
+            Self::NotReady => "NotReady",
         })
     }
 }

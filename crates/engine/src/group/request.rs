@@ -4,11 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Caller;
 use crate::{Offset, TopicId, TopicPartition};
 
 /// A request that may change what is stored of a group. Heartbeats and reads are methods of [`super::Groups`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Request {
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(Box<wire::ConsumerGroupHeartbeatRequest>, Caller),
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(Box<wire::StreamsGroupHeartbeatRequest>, Caller),
     /// JoinGroup.
     Join(JoinRequest),
     /// SyncGroup.

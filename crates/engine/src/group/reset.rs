@@ -101,7 +101,7 @@ impl Group {
         if request.expected_generation.is_some_and(|expected| expected != self.generation) {
             return Err(GroupError::IllegalGeneration);
         }
-        if self.state != GroupState::Empty && request.mode == ResetMode::Fail {
+        if self.current_state() != GroupState::Empty && request.mode == ResetMode::Fail {
             return Err(GroupError::NonEmptyGroup);
         }
         let reset = Reset {
@@ -147,7 +147,10 @@ impl Group {
         snapshot.leader = None;
         snapshot.state_since_ms = step.now.wall_ms;
         let group = Arc::clone(&self.id);
-        let mut records = vec![GroupRecord::Group { group, value: Some(snapshot) }];
+        let mut records = Vec::new();
+        if self.incremental.is_none() {
+            records.push(GroupRecord::Group { group, value: Some(snapshot) });
+        }
         records.extend(request.targets.iter().map(|target| GroupRecord::Offset {
             group: Arc::clone(&self.id),
             partition: target.partition.clone(),
@@ -175,6 +178,9 @@ impl Group {
     /// Drops all members and opens `generation`, empty. Members that were given an id and have not
     /// come back yet stay welcome.
     fn fence(&mut self, generation: i32, step: &mut Step<'_>) {
+        if let Some(group) = &mut self.incremental {
+            return group.fence(generation, step.now);
+        }
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             self.drop_member(&id, step);

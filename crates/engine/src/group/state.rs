@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::ClusterView;
+use super::incremental::Incremental;
 use super::offset_store::OffsetStore;
 use super::records::{GroupRecord, GroupSnapshot, MemberSnapshot};
 use super::reset::Reset;
@@ -25,6 +27,8 @@ pub(super) const MEMBER_BYTES: usize = 128;
 pub(super) struct Step<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,
+    pub(super) cluster: &'a dyn ClusterView,
+    pub(super) cluster_version: u64,
     pub(super) offsets: &'a OffsetStore,
     pub(super) records: Vec<GroupRecord>,
     pub(super) replies: Vec<(Token, Reply)>,
@@ -121,6 +125,8 @@ impl JoinTimer {
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) id: Arc<str>,
+    /// Set for a consumer or streams group, which has no classic members.
+    pub(super) incremental: Option<Incremental>,
     pub(super) state: GroupState,
     /// The state before; tells an initial rebalance from others.
     pub(super) came_from_empty: bool,
@@ -165,6 +171,7 @@ impl Group {
     pub(super) fn new(id: Arc<str>) -> Self {
         Self {
             id,
+            incremental: None,
             state: GroupState::Empty,
             came_from_empty: false,
             generation: 0,
@@ -317,7 +324,7 @@ impl Group {
 
     /// What members and ids that were given out take in memory.
     pub(super) fn member_bytes(&self) -> usize {
-        self.member_bytes
+        self.member_bytes + self.incremental.as_ref().map_or(0, Incremental::bytes)
     }
 
     fn count_protocols(&mut self, protocols: &[(Arc<str>, Bytes)], more: bool) {
@@ -485,6 +492,9 @@ impl Group {
     /// Whether the group reads `topic`. A consumer group whose subscriptions cannot be read counts as
     /// reading all.
     pub(super) fn reads(&self, topic: &str) -> bool {
+        if let Some(group) = &self.incremental {
+            return group.reads(topic);
+        }
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
             None => self.uses_consumer_protocol(),
@@ -611,10 +621,10 @@ impl Group {
 
     pub(super) fn listed(&self) -> Listed {
         Listed {
-            kind: super::GroupType::Classic,
+            kind: self.kind(),
             group: Arc::clone(&self.id),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            state: self.state,
+            state: self.current_state(),
         }
     }
 }

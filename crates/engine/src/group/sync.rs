@@ -17,7 +17,6 @@ impl Group {
         }
         let id = Arc::clone(&request.member.member_id);
         match self.state {
-            GroupState::Empty => unreachable!("an empty group has no members"),
             GroupState::PreparingRebalance => {
                 step.reply(token, Reply::Sync(Err(GroupError::RebalanceInProgress)));
             }
@@ -37,6 +36,7 @@ impl Group {
                 let reply = self.assignment_of(&id);
                 step.reply(token, Reply::Sync(Ok(reply)));
             }
+            _ => unreachable!("an empty group has no members"),
         }
     }
 

@@ -43,8 +43,11 @@ impl Groups {
             return if may_create { Ok(()) } else { Err(GroupError::GroupIdNotFound) };
         };
         let is_anonymous = member.member_id.is_empty() && member.instance_id.is_none();
-        if member.generation < 0 && (is_anonymous || group.members.is_empty()) {
+        if member.generation < 0 && (is_anonymous || group.member_count() == 0) {
             return Ok(());
+        }
+        if let Some(group) = &group.incremental {
+            return group.check_commit(request);
         }
         group.check_member(
             &member.member_id,

@@ -51,6 +51,8 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: METADATA_VERSION, levels: LEVEL_OF_THE_FIRST..=LEVEL_OF_SECURITY },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
+    Feature { name: GROUP_VERSION, levels: 0..=1 },
+    Feature { name: STREAMS_VERSION, levels: 0..=1 },
 ];
 
 /// The levels of a feature that a broker can go along with, as it says when it registers.

@@ -2,6 +2,7 @@
 
 mod committing;
 mod ending;
+mod incremental;
 mod joining;
 mod limits;
 mod properties;

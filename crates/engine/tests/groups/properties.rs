@@ -310,7 +310,7 @@ impl World {
                 GroupState::Stable | GroupState::Empty => {
                     assert_eq!(live, stored);
                 }
-                GroupState::PreparingRebalance | GroupState::CompletingRebalance => {
+                _ => {
                     assert!(stored.generation <= live.generation);
                 }
             }

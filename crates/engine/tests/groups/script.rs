@@ -541,6 +541,9 @@ fn print_reply(reply: &Reply) -> String {
         Reply::Commit(done) => per_partition(&done.partitions),
         Reply::DeleteOffsets(Ok(done)) => per_partition(&done.partitions),
         Reply::DeleteOffsets(Err(refused)) | Reply::Reset(Err(refused)) => refused.to_string(),
+        Reply::ConsumerHeartbeat(_) | Reply::StreamsHeartbeat(_) => {
+            unreachable!("scripts use the classic protocol")
+        }
         Reply::Reset(Ok(reset)) => {
             let moves = reset.moves.iter().map(|m| format!("{} {}>{}", m.partition, m.from, m.to));
             let already = if reset.already_done { " already" } else { "" };

@@ -63,6 +63,7 @@ impl ShareGroups {
 
     pub(super) fn progress(&self, cluster: &dyn ClusterView) -> impl Iterator<Item = Progress> {
         self.groups.iter().map(|(id, group)| Progress {
+            kind: GroupType::Share,
             group: Arc::clone(id),
             state: group.state(),
             members: group.members.len(),

@@ -1,0 +1,28 @@
+//! Answers ApiKey 68, ConsumerGroupHeartbeat (KIP-848).
+
+use engine::group::{Reply, Request};
+use wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
+use super::super::context::RequestContext;
+use super::incremental::{Failure, heartbeat};
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    mut request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    // From version 1 on, members choose their ids (KIP-1082).
+    if call.version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
+        let random = || call.node().world.dice.next_u64("member-id");
+        request.member_id = format!("{:016x}{:016x}", random(), random()).into();
+    }
+    let group = request.group_id.clone();
+    let reply =
+        heartbeat(&call, &group, |caller| Request::ConsumerHeartbeat(Box::new(request), caller));
+    let Failure(error_code, error_message) = match reply.await {
+        Ok(Reply::ConsumerHeartbeat(Ok(response))) => return response,
+        Ok(Reply::ConsumerHeartbeat(Err(error))) => error.into(),
+        Ok(_) => unreachable!("the reply matches the request"),
+        Err(failure) => failure,
+    };
+    ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
+}

@@ -1,0 +1,31 @@
+//! Answers ApiKey 89, StreamsGroupDescribe (KIP-1071).
+
+use engine::group::Groups;
+use wire::streams_group_describe::response::DescribedGroup;
+use wire::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+
+use super::super::context::RequestContext;
+use super::incremental::{Failure, describe_each};
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: StreamsGroupDescribeRequest,
+) -> StreamsGroupDescribeResponse {
+    // 1 is NOT_STORED, as from a Kafka broker without a description plugin (KIP-1331).
+    let topology_description_status = request.include_topology_description.into();
+    let results = describe_each(
+        &call,
+        request.group_ids,
+        request.include_authorized_operations,
+        Groups::describe_streams_group,
+    );
+    let groups = results.await.into_iter().map(|(group_id, result)| match result {
+        Ok((group, authorized_operations)) => {
+            DescribedGroup { group_id, authorized_operations, topology_description_status, ..group }
+        }
+        Err(Failure(error_code, error_message)) => {
+            DescribedGroup { group_id, error_code, error_message, ..Default::default() }
+        }
+    });
+    StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+}

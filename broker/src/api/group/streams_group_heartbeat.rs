@@ -1,0 +1,43 @@
+//! Answers ApiKey 88, StreamsGroupHeartbeat (KIP-1071), and creates missing internal topics with the caller's rights.
+
+use engine::group::{Reply, Request, StreamsReply};
+use wire::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+
+use super::super::context::RequestContext;
+use super::super::topics::auto_create;
+use super::incremental::{Failure, heartbeat};
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    let group = request.group_id.clone();
+    let reply =
+        heartbeat(&call, &group, |caller| Request::StreamsHeartbeat(Box::new(request), caller));
+    let Failure(error_code, error_message) = match reply.await {
+        Ok(Reply::StreamsHeartbeat(Ok(mut reply))) => {
+            create_internal_topics(&call, &mut reply).await;
+            return reply.response;
+        }
+        Ok(Reply::StreamsHeartbeat(Err(error))) => error.into(),
+        Ok(_) => unreachable!("the reply matches the request"),
+        Err(failure) => failure,
+    };
+    StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
+}
+
+async fn create_internal_topics(call: &RequestContext, reply: &mut StreamsReply) {
+    let topics = std::mem::take(&mut reply.missing_topics);
+    if topics.is_empty() {
+        return;
+    }
+    let failure = match topics.iter().find(|it| !call.may_create_topic(&it.name)) {
+        Some(denied) => Some(format!("not authorized to create {}", denied.name)),
+        None => {
+            call.audit_changes(|| topics.iter().map(|it| it.name.to_string()).collect());
+            let failed = auto_create::create_as_specified(call, topics).await.pop_first();
+            failed.map(|(name, (_, cause))| format!("cannot create {name}: {cause}"))
+        }
+    };
+    reply.report_creation(failure.as_deref());
+}

@@ -1,0 +1,229 @@
+//! The `uniform` and `range` assignors. Topics and members are indexes.
+//!
+//! Both return their own result unchanged, which is why targets need not be stored.
+
+use std::collections::{BTreeSet, BinaryHeap};
+
+use config::Settings;
+
+/// Bounds the balancing of members with different subscriptions. Equal subscriptions need one round.
+pub(super) const MAX_ROUNDS: usize = 16;
+
+/// A partition index and a topic. In this order, a range of slots covers all topics evenly.
+pub(super) type Slot = (i32, usize);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Assignor {
+    #[default]
+    Uniform,
+    Range,
+}
+
+impl Assignor {
+    /// `group.consumer.assignors`, the default first.
+    pub(super) fn enabled(settings: &Settings) -> impl Iterator<Item = Self> {
+        config::value::list(&settings.groups.consumer_assignors).map(|name| {
+            if name == "range" || name.ends_with("RangeAssignor") {
+                Self::Range
+            } else {
+                Self::Uniform
+            }
+        })
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+}
+
+/// The input of an assignor.
+#[derive(Debug)]
+pub(super) struct Subscriptions {
+    /// The partition count of each topic.
+    pub(super) partitions: Vec<i32>,
+    /// The distinct sets of subscribed topics.
+    pub(super) sets: Vec<BTreeSet<usize>>,
+    /// The index in `sets` for each member.
+    pub(super) members: Vec<usize>,
+}
+
+impl Subscriptions {
+    /// Gives each subscriber of a topic a contiguous range, in the given order of members.
+    pub(super) fn range(&self, order: &[usize]) -> Vec<Vec<Slot>> {
+        let mut result = vec![Vec::new(); self.members.len()];
+        for (topic, count) in self.partitions.iter().enumerate() {
+            let subscribers =
+                order.iter().filter(|it| self.sets[self.members[**it]].contains(&topic));
+            let subscribers: Vec<_> = subscribers.take(*count as usize).collect();
+            let mut rest = 0..*count;
+            for (done, member) in subscribers.iter().enumerate() {
+                let share = rest.len().div_ceil(subscribers.len() - done);
+                result[**member].extend(rest.by_ref().take(share).map(|index| (index, topic)));
+            }
+        }
+        result
+    }
+
+    /// Balances the members' partition counts, and moves only as many of the `held` partitions as that needs.
+    pub(super) fn uniform(&self, mut held: Vec<Vec<Slot>>) -> Vec<Vec<Slot>> {
+        let mut is_free: Vec<_> =
+            self.partitions.iter().map(|it| vec![true; *it as usize]).collect();
+        for (slots, set) in held.iter_mut().zip(&self.members) {
+            slots.retain(|(index, topic)| {
+                self.sets[*set].contains(topic)
+                    && is_free[*topic].get_mut(*index as usize).is_some_and(std::mem::take)
+            });
+            slots.sort_unstable();
+        }
+        let mut loads = Loads::new(self, &held);
+        // Topics with the fewest candidates go first.
+        let mut topics: Vec<usize> = (0..self.partitions.len()).collect();
+        topics.sort_by_key(|topic| loads.sets_of_topic[*topic].len());
+        for topic in topics {
+            for (index, _) in (0..).zip(&is_free[topic]).filter(|(_, is_free)| **is_free) {
+                let Some((_, member)) = loads.least(topic) else { break };
+                held[member].push((index, topic));
+                loads.change(member, 1);
+            }
+        }
+        for _ in 0..MAX_ROUNDS {
+            if !loads.balance(&mut held) {
+                break;
+            }
+        }
+        held
+    }
+}
+
+/// The members by partition count.
+struct Loads<'a> {
+    set_of_member: &'a [usize],
+    sets_of_topic: Vec<Vec<usize>>,
+    counts: Vec<usize>,
+    /// Count and member, for each subscription set.
+    ordered: Vec<BTreeSet<(usize, usize)>>,
+}
+
+impl<'a> Loads<'a> {
+    fn new(input: &'a Subscriptions, held: &[Vec<Slot>]) -> Self {
+        let mut sets_of_topic = vec![Vec::new(); input.partitions.len()];
+        for (set, topics) in input.sets.iter().enumerate() {
+            topics.iter().for_each(|topic| sets_of_topic[*topic].push(set));
+        }
+        let mut ordered = vec![BTreeSet::new(); input.sets.len()];
+        for (member, set) in input.members.iter().enumerate() {
+            ordered[*set].insert((held[member].len(), member));
+        }
+        Self {
+            set_of_member: &input.members,
+            sets_of_topic,
+            counts: held.iter().map(Vec::len).collect(),
+            ordered,
+        }
+    }
+
+    /// The count and index of a topic's least loaded subscriber.
+    fn least(&self, topic: usize) -> Option<(usize, usize)> {
+        self.sets_of_topic[topic].iter().filter_map(|set| self.ordered[*set].first().copied()).min()
+    }
+
+    fn change(&mut self, member: usize, by: isize) {
+        let (ordered, count) =
+            (&mut self.ordered[self.set_of_member[member]], &mut self.counts[member]);
+        ordered.remove(&(*count, member));
+        *count = count.strict_add_signed(by);
+        ordered.insert((*count, member));
+    }
+
+    /// Offers each partition once, always from the most loaded member. Returns whether any moved.
+    fn balance(&mut self, held: &mut Vec<Vec<Slot>>) -> bool {
+        let mut offered = std::mem::replace(held, vec![Vec::new(); self.counts.len()]);
+        let mut donors: BinaryHeap<(usize, usize)> = self.counts.iter().copied().zip(0..).collect();
+        let mut has_moved = false;
+        while let Some((_, donor)) = donors.pop() {
+            let Some(slot) = offered[donor].pop() else { continue };
+            match self.least(slot.1).filter(|(count, _)| count + 1 < self.counts[donor]) {
+                Some((_, receiver)) => {
+                    held[receiver].push(slot);
+                    self.change(donor, -1);
+                    self.change(receiver, 1);
+                    has_moved = true;
+                }
+                None => held[donor].push(slot),
+            }
+            donors.push((self.counts[donor], donor));
+        }
+        has_moved
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sets(result: &[Vec<Slot>]) -> Vec<BTreeSet<Slot>> {
+        result.iter().map(|it| it.iter().copied().collect()).collect()
+    }
+
+    #[test]
+    fn a_new_member_takes_only_its_share() {
+        let mut input = Subscriptions {
+            partitions: vec![70, 1, 29],
+            sets: vec![(0..3).collect()],
+            members: Vec::new(),
+        };
+        let mut held = Vec::new();
+        for count in 1..=110 {
+            input.members.push(0);
+            let before = sets(&held);
+            held.push(Vec::new());
+            held = input.uniform(held);
+            assert_eq!(held[count - 1].len(), 100 / count);
+            assert!(held.iter().all(|it| it.len() - 100 / count <= 1));
+            assert!(sets(&held).iter().zip(&before).all(|(after, before)| after.is_subset(before)));
+        }
+    }
+
+    #[test]
+    fn every_mix_of_subscriptions_is_complete_and_stable() {
+        let all: Vec<BTreeSet<usize>> =
+            (0..8).map(|bits| (0..3).filter(|topic| bits >> topic & 1 == 1).collect()).collect();
+        let mut held = vec![Vec::new(); 4];
+        for mix in 0..4096 {
+            let members = (0..4).map(|member| mix >> (3 * member) & 7).collect();
+            let input = Subscriptions { partitions: vec![9, 2, 5], sets: all.clone(), members };
+            held = input.uniform(held);
+            assert_eq!(sets(&input.uniform(held.clone())), sets(&held));
+            let topics: BTreeSet<_> = input.members.iter().flat_map(|set| &all[*set]).collect();
+            let total = topics.iter().map(|it| input.partitions[**it] as usize).sum();
+            for result in [&held, &input.range(&[0, 1, 2, 3])] {
+                assert_eq!(
+                    (result.concat().len(), BTreeSet::from_iter(result.concat()).len()),
+                    (total, total)
+                );
+                assert!(
+                    result
+                        .iter()
+                        .zip(&input.members)
+                        .all(|(slots, set)| slots.iter().all(|it| all[*set].contains(&it.1)))
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn range_copartitions_topics() {
+        let input = Subscriptions {
+            partitions: vec![3, 3],
+            sets: vec![(0..2).collect()],
+            members: vec![0, 0],
+        };
+        assert_eq!(
+            input.range(&[1, 0]),
+            [vec![(2, 0), (2, 1)], vec![(0, 0), (1, 0), (0, 1), (1, 1)]]
+        );
+    }
+}

@@ -1,0 +1,52 @@
+//! Fences offset commits and fetches by member epoch.
+
+use super::Incremental;
+use super::membership::Membership;
+use super::records::Stored;
+use crate::group::{CommitRequest, GroupError, Groups};
+
+impl<P: Stored> Membership<P> {
+    fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
+        let epoch = request.member.generation;
+        if epoch < 0 && self.members.is_empty() {
+            return Ok(());
+        }
+        let member = self.identify(&request.member.member_id, None)?;
+        // An older epoch is valid for partitions that the member has owned ever since (KIP-1251).
+        let has_owned = |offset| {
+            let since =
+                self.protocol.unit_of(offset).and_then(|it| member.current.assignment_epoch(&it));
+            since.is_some_and(|since| since <= epoch)
+        };
+        if epoch == member.current.epoch
+            || (epoch < member.current.epoch && request.offsets.iter().all(has_owned))
+        {
+            Ok(())
+        } else if P::is_classic(&member.metadata) {
+            Err(GroupError::IllegalGeneration)
+        } else {
+            Err(GroupError::StaleMemberEpoch)
+        }
+    }
+}
+
+impl Incremental {
+    pub(in crate::group) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
+        either!(self, it => it.check_commit(request))
+    }
+}
+
+impl Groups {
+    /// Checks the member that an OffsetFetch names. A request without an epoch is always allowed.
+    pub fn check_offset_fetch(
+        &self,
+        group: &str,
+        member_id: &str,
+        epoch: i32,
+    ) -> Result<(), GroupError> {
+        let group = self.groups.get(group).and_then(|it| it.incremental.as_ref());
+        let Some(group) = group.filter(|_| epoch >= 0) else { return Ok(()) };
+        let current = either!(group, it => it.identify(member_id, None)?.current.epoch);
+        if epoch == current { Ok(()) } else { Err(GroupError::StaleMemberEpoch) }
+    }
+}

@@ -1,0 +1,263 @@
+//! Validates ConsumerGroupHeartbeat and StreamsGroupHeartbeat, and finds, creates or converts their group.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use config::value::list;
+use wire::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str,
+    StreamsGroupHeartbeatRequest,
+};
+
+use super::assignor::Assignor;
+use super::membership::{JOIN_EPOCH, MEMBER_BYTES, STATIC_LEAVE_EPOCH};
+use super::pattern::Pattern;
+use super::topology::Topology;
+use super::{Incremental, StreamsReply};
+use crate::Now;
+use crate::group::state::Step;
+use crate::group::{Gathered, GroupError, GroupType, Groups};
+use crate::metadata::{GROUP_VERSION, STREAMS_VERSION};
+
+/// The most partitions or tasks that a heartbeat may report as owned.
+const MAX_OWNED: usize = 200_000;
+
+/// The client that sent a heartbeat.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Caller {
+    /// The request's client id.
+    pub client_id: Str,
+    /// Its address, as descriptions show it.
+    pub client_host: Str,
+    /// `None` if no ACLs apply to it.
+    pub principal: Option<Principal>,
+    /// The unused part of the broker's memory budget for members.
+    pub available_bytes: usize,
+}
+
+/// The identity whose ACLs filter the topics of a subscription pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// `User:NAME`.
+    pub name: String,
+    /// The client's address.
+    pub address: IpAddr,
+    /// The decision for a topic without any ACL.
+    pub allow_by_default: bool,
+}
+
+/// A rejected heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeartbeatError {
+    /// The error code.
+    pub error: GroupError,
+    /// The cause, if the code does not say it.
+    pub message: Option<String>,
+}
+
+impl HeartbeatError {
+    pub(super) fn out_of_memory() -> Self {
+        GroupError::CoordinatorNotAvailable
+            .because("the broker's memory for group members is used up")
+    }
+}
+
+impl From<GroupError> for HeartbeatError {
+    fn from(error: GroupError) -> Self {
+        Self { error, message: None }
+    }
+}
+
+impl GroupError {
+    pub(super) fn because(self, message: impl Into<String>) -> HeartbeatError {
+        let mut message = message.into();
+        // It may quote the request, and must fit the response.
+        message.truncate(message.floor_char_boundary(1024));
+        HeartbeatError { error: self, message: Some(message) }
+    }
+}
+
+fn require(condition: bool, message: &str) -> Result<(), HeartbeatError> {
+    if condition { Ok(()) } else { Err(GroupError::InvalidRequest.because(message)) }
+}
+
+/// The fields that both requests have.
+struct Header<'a> {
+    kind: GroupType,
+    group_id: &'a str,
+    member_id: &'a str,
+    instance_id: Option<&'a str>,
+    epoch: i32,
+    rebalance_timeout_ms: i32,
+    owned: Option<usize>,
+}
+
+impl Header<'_> {
+    fn check(&self) -> Result<(), HeartbeatError> {
+        let is_valid = |id: &str| !id.trim().is_empty() && id.len() <= i16::MAX as usize;
+        require(is_valid(self.group_id), "GroupId must have 1 to 32767 bytes")?;
+        require(is_valid(self.member_id), "MemberId must have 1 to 32767 bytes")?;
+        require(self.instance_id.is_none_or(is_valid), "InstanceId must have 1 to 32767 bytes")?;
+        if self.owned > Some(MAX_OWNED) {
+            return require(
+                false,
+                &format!("a member may own at most {MAX_OWNED} partitions or tasks"),
+            );
+        }
+        match self.epoch {
+            JOIN_EPOCH => {
+                require(
+                    self.rebalance_timeout_ms >= 0,
+                    "a joining member must set RebalanceTimeoutMs",
+                )?;
+                require(self.owned == Some(0), "a joining member must report an empty assignment")
+            }
+            STATIC_LEAVE_EPOCH => {
+                require(self.instance_id.is_some(), "MemberEpoch -2 requires an InstanceId")
+            }
+            epoch => require(epoch > STATIC_LEAVE_EPOCH, "MemberEpoch must be at least -2"),
+        }
+    }
+}
+
+type Outcome<T> = (Result<T, HeartbeatError>, Gathered);
+
+impl Groups {
+    pub(in crate::group) fn consumer_heartbeat(
+        &mut self,
+        request: &ConsumerGroupHeartbeatRequest,
+        caller: &Caller,
+        now: Now,
+    ) -> Outcome<ConsumerGroupHeartbeatResponse> {
+        let header = Header {
+            kind: GroupType::Consumer,
+            group_id: &request.group_id,
+            member_id: &request.member_id,
+            instance_id: request.instance_id.as_deref(),
+            epoch: request.member_epoch,
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            owned: request
+                .topic_partitions
+                .as_ref()
+                .map(|all| all.iter().map(|it| it.partitions.len()).sum()),
+        };
+        if let Err(error) =
+            self.check_subscription(request).and_then(|()| self.check_header(&header, caller))
+        {
+            return (Err(error), Gathered::default());
+        }
+        self.with_incremental(&header, now, |group, step| match group {
+            Incremental::Consumer(group) => group.heartbeat(request, caller, step),
+            Incremental::Streams(_) => unreachable!("the group was converted"),
+        })
+    }
+
+    pub(in crate::group) fn streams_heartbeat(
+        &mut self,
+        request: &StreamsGroupHeartbeatRequest,
+        caller: &Caller,
+        now: Now,
+    ) -> Outcome<StreamsReply> {
+        let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+        let header = Header {
+            kind: GroupType::Streams,
+            group_id: &request.group_id,
+            member_id: &request.member_id,
+            instance_id: request.instance_id.as_deref(),
+            epoch: request.member_epoch,
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            owned: lists
+                .iter()
+                .map(|all| Some(all.as_ref()?.iter().map(|it| it.partitions.len()).sum::<usize>()))
+                .sum(),
+        };
+        let topology = self.check_header(&header, caller).and_then(|()| {
+            require(
+                header.owned.is_some() || lists.iter().all(|it| it.is_none()),
+                "the task lists must be all set or all null",
+            )?;
+            require(
+                request.topology.is_some() == (header.epoch == JOIN_EPOCH),
+                "Topology must be set when joining, and only then",
+            )?;
+            let parsed = request
+                .topology
+                .as_ref()
+                .map(|it| Topology::from_request(it, self.config.max_batch_bytes));
+            parsed.transpose().map_err(|cause| GroupError::StreamsInvalidTopology.because(cause))
+        });
+        match topology {
+            Err(error) => (Err(error), Gathered::default()),
+            Ok(topology) => self.with_incremental(&header, now, |group, step| match group {
+                Incremental::Streams(group) => group.heartbeat(request, topology, caller, step),
+                Incremental::Consumer(_) => unreachable!("the group was converted"),
+            }),
+        }
+    }
+
+    fn check_subscription(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> Result<(), HeartbeatError> {
+        let subscribes =
+            request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+        require(
+            subscribes || request.member_epoch != JOIN_EPOCH,
+            "a joining member must set SubscribedTopicNames or SubscribedTopicRegex",
+        )?;
+        if let Some(pattern) = request.subscribed_topic_regex.as_ref().filter(|it| !it.is_empty()) {
+            Pattern::new(pattern)?;
+        }
+        let enabled = || Assignor::enabled(self.cluster.settings()).map(Assignor::name);
+        match &request.server_assignor {
+            Some(name) if !enabled().any(|it| *name == it) => {
+                let supported = enabled().collect::<Vec<_>>().join(", ");
+                Err(GroupError::UnsupportedAssignor
+                    .because(format!("unsupported assignor {name:?}; supported: {supported}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_header(&self, header: &Header<'_>, caller: &Caller) -> Result<(), HeartbeatError> {
+        let name = header.kind.name();
+        let feature =
+            if header.kind == GroupType::Streams { STREAMS_VERSION } else { GROUP_VERSION };
+        if self.cluster.image().feature(feature).is_none() {
+            let message =
+                format!("the feature {feature} is disabled; hint: run `klamm cluster finalize`");
+            return Err(GroupError::UnsupportedVersion.because(message));
+        }
+        if !list(&self.cluster.settings().groups.protocols).any(|it| it == name) {
+            let message = format!("group.coordinator.rebalance.protocols does not include {name}");
+            return Err(GroupError::UnsupportedVersion.because(message));
+        }
+        header.check()?;
+        if self.groups.get(header.group_id).is_some_and(|it| it.kind() == header.kind) {
+            Ok(())
+        } else if self.is_share_group(header.group_id) {
+            Err(GroupError::GroupIdNotFound.because("the id belongs to a share group"))
+        } else if header.epoch != JOIN_EPOCH {
+            // The group was deleted or converted after this member's session expired. This error makes it rejoin.
+            Err(GroupError::UnknownMemberId.into())
+        } else if caller.available_bytes < 2 * MEMBER_BYTES {
+            Err(HeartbeatError::out_of_memory())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn with_incremental<T>(
+        &mut self,
+        header: &Header<'_>,
+        now: Now,
+        act: impl FnOnce(&mut Incremental, &Step<'_>) -> Result<T, HeartbeatError>,
+    ) -> Outcome<T> {
+        let id = Arc::from(header.group_id);
+        self.group_mut(&id);
+        self.with(&id, now, |group, step| {
+            group.convert_to(header.kind, step)?;
+            act(group.incremental.as_mut().expect("the group was converted"), step)
+        })
+    }
+}

@@ -1,0 +1,384 @@
+//! Members, epochs and sessions, for any protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::GroupSettings;
+use wire::Message;
+
+use super::HeartbeatError;
+use super::records::Stored;
+use crate::Now;
+use crate::group::records::duration;
+use crate::group::state::Step;
+use crate::group::{EncodedRecord, GroupError, GroupState, OffsetToCommit};
+
+/// The epoch of a member that joins.
+pub(super) const JOIN_EPOCH: i32 = 0;
+/// The epoch of a static member that has left and keeps its assignment.
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
+/// Estimated memory of a member without its metadata and assignment.
+pub(super) const MEMBER_BYTES: usize = 1024;
+/// Estimated memory of a partition or task: in a target, an assignment and the index of owners.
+const UNIT_BYTES: usize = 160;
+/// The most memory that the metadata of one group's members may use.
+const MAX_GROUP_BYTES: usize = 32 << 20;
+
+/// What differs between consumer and streams groups. The value is the protocol's own state in a group.
+pub(crate) trait Protocol: Debug + Default {
+    /// What is assigned: a partition or a task.
+    type Unit: Clone + Debug + Ord;
+    /// What a member declares, as it is stored.
+    type Metadata: Clone + Debug + Default + PartialEq + Message;
+
+    fn instance_id(metadata: &Self::Metadata) -> Option<&str>;
+    fn rebalance_timeout_ms(metadata: &Self::Metadata) -> i32;
+    fn session_timeout_ms(metadata: &Self::Metadata, settings: &GroupSettings) -> i32;
+    /// The memory of decoded metadata beyond its encoded size.
+    fn metadata_overhead(metadata: &Self::Metadata) -> usize;
+    /// Whether the member speaks the classic protocol.
+    fn is_classic(_metadata: &Self::Metadata) -> bool {
+        false
+    }
+
+    /// Whether no current owner prevents a member from acquiring the unit.
+    fn is_available(group: &Membership<Self>, member: &Member<Self>, unit: &Self::Unit) -> bool;
+    /// Whether the group may be subscribed to a topic.
+    fn reads(group: &Membership<Self>, topic: &str) -> bool;
+    /// The unit whose owner commits this offset.
+    fn unit_of(&self, offset: &OffsetToCommit) -> Option<Self::Unit>;
+    /// Whether units can be assigned.
+    fn is_ready(&self) -> bool {
+        true
+    }
+    /// Drops the state that only members need.
+    fn on_empty(&mut self);
+    fn bytes(&self) -> usize;
+}
+
+/// Units, each with the member epoch at which it was assigned (KIP-1251).
+pub(crate) type Assigned<U> = BTreeMap<U, i32>;
+
+/// The stored progress of a member towards its target.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Current<U> {
+    pub(super) epoch: i32,
+    pub(super) previous_epoch: i32,
+    pub(super) assigned: Assigned<U>,
+    /// Still owned until the member confirms the revocation.
+    pub(super) revoking: Assigned<U>,
+}
+
+impl<U> Default for Current<U> {
+    fn default() -> Self {
+        Self {
+            epoch: JOIN_EPOCH,
+            previous_epoch: -1,
+            assigned: Assigned::new(),
+            revoking: Assigned::new(),
+        }
+    }
+}
+
+impl<U: Ord> Current<U> {
+    pub(super) fn units(&self) -> impl Iterator<Item = &U> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+
+    pub(super) fn assignment_epoch(&self, unit: &U) -> Option<i32> {
+        self.assigned.get(unit).or_else(|| self.revoking.get(unit)).copied()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Member<P: Protocol> {
+    pub(super) metadata: P::Metadata,
+    pub(super) current: Current<P::Unit>,
+    pub(super) target: BTreeSet<P::Unit>,
+    pub(super) session_deadline: Duration,
+    /// When it must have revoked its units or, as a classic member, have joined or synced.
+    pub(super) rebalance_deadline: Option<Duration>,
+    bytes: usize,
+}
+
+impl<P: Protocol> Member<P> {
+    pub(super) fn deadline(&self) -> Duration {
+        self.rebalance_deadline.map_or(self.session_deadline, |at| at.min(self.session_deadline))
+    }
+
+    pub(super) fn has_target(&self) -> bool {
+        self.current.revoking.is_empty() && self.current.assigned.keys().eq(&self.target)
+    }
+}
+
+/// The limits on a new or growing member.
+#[derive(Clone, Copy)]
+pub(super) struct Capacity {
+    pub(super) members: i32,
+    pub(super) record_bytes: usize,
+    pub(super) available_bytes: usize,
+}
+
+/// One consumer or streams group.
+#[derive(Debug)]
+pub(crate) struct Membership<P: Protocol> {
+    pub(super) id: Arc<str>,
+    pub(super) protocol: P,
+    /// Increases whenever the input of the assignor changes.
+    pub(super) epoch: i32,
+    /// The epoch in the log.
+    pub(super) stored_epoch: i32,
+    /// The group epoch for which the targets were computed.
+    pub(super) assignment_epoch: i32,
+    /// The earliest time of the next assignment.
+    pub(super) next_assignment: Duration,
+    /// Targets are not stored. Until the assignor runs again, they equal the current assignments.
+    pub(super) is_restored: bool,
+    pub(super) emptied_at_ms: i64,
+    pub(super) members: BTreeMap<Arc<str>, Member<P>>,
+    /// Changes whenever a member or its assignment does.
+    pub(super) revision: i32,
+    /// Records that the current step has produced.
+    pub(super) records: Vec<EncodedRecord>,
+    /// The earliest deadline that the current step has set.
+    pub(super) wake: Option<Duration>,
+    /// Assigned and revoking units, with member ids.
+    owners: BTreeSet<(P::Unit, Arc<str>)>,
+    member_bytes: usize,
+}
+
+impl<P: Stored> Membership<P> {
+    pub(super) fn new(id: &Arc<str>, epoch: i32) -> Self {
+        // A member that waits for its first assignment needs an epoch above `JOIN_EPOCH`.
+        let epoch = epoch.max(1);
+        Self {
+            id: Arc::clone(id),
+            protocol: P::default(),
+            epoch,
+            stored_epoch: 0,
+            assignment_epoch: epoch,
+            next_assignment: Duration::ZERO,
+            is_restored: false,
+            emptied_at_ms: 0,
+            members: BTreeMap::new(),
+            revision: 0,
+            records: Vec::new(),
+            wake: None,
+            owners: BTreeSet::new(),
+            member_bytes: 0,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.member_bytes + self.owners.len() * UNIT_BYTES + self.protocol.bytes()
+    }
+
+    pub(super) fn state(&self) -> GroupState {
+        if self.members.is_empty() {
+            GroupState::Empty
+        } else if !self.protocol.is_ready() {
+            GroupState::NotReady
+        } else if self.assignment_epoch < self.epoch {
+            GroupState::Assigning
+        } else if self.members.values().all(|it| it.current.epoch == self.epoch && it.has_target())
+        {
+            GroupState::Stable
+        } else {
+            GroupState::Reconciling
+        }
+    }
+
+    /// Requests a new assignment. One step advances the epoch once, unless it assigns in between.
+    pub(super) fn bump_epoch(&mut self) {
+        self.epoch = self.epoch.max(self.stored_epoch.max(self.assignment_epoch).saturating_add(1));
+    }
+
+    pub(super) fn owners(&self, unit: P::Unit) -> impl Iterator<Item = &Member<P>> {
+        let from = self.owners.range((unit.clone(), Arc::default())..);
+        from.take_while(move |(it, _)| *it == unit).map(|(_, id)| &self.members[id])
+    }
+
+    pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<Arc<str>> {
+        instance_id?;
+        let found = self.members.iter().find(|(_, it)| P::instance_id(&it.metadata) == instance_id);
+        found.map(|(id, _)| Arc::clone(id))
+    }
+
+    /// Finds the sender of a request.
+    pub(super) fn identify(
+        &self,
+        id: &str,
+        instance_id: Option<&str>,
+    ) -> Result<&Member<P>, GroupError> {
+        match self.members.get(id) {
+            Some(it) if instance_id.is_none() || P::instance_id(&it.metadata) == instance_id => {
+                Ok(it)
+            }
+            _ if self.static_member(instance_id).is_some() => Err(GroupError::FencedInstanceId),
+            _ => Err(GroupError::UnknownMemberId),
+        }
+    }
+
+    /// Creates the member if needed, because replay may meet its records in any order.
+    pub(super) fn member_mut(&mut self, id: &Arc<str>) -> &mut Member<P> {
+        self.members.entry(Arc::clone(id)).or_insert_with(|| Member {
+            metadata: P::Metadata::default(),
+            current: Current::default(),
+            target: BTreeSet::new(),
+            session_deadline: Duration::MAX,
+            rebalance_deadline: None,
+            bytes: 0,
+        })
+    }
+
+    fn size_of(&self, id: &str, metadata: &P::Metadata, encoded_bytes: usize) -> usize {
+        // Counting the keys also bounds the batch that removes all members.
+        MEMBER_BYTES
+            + 2 * (self.id.len() + id.len())
+            + encoded_bytes
+            + P::metadata_overhead(metadata)
+    }
+
+    /// Adds or updates member `id`, which takes over the member `replaced`. Changes nothing on an error.
+    pub(super) fn admit(
+        &mut self,
+        id: &Arc<str>,
+        replaced: &Arc<str>,
+        metadata: &P::Metadata,
+        capacity: Capacity,
+    ) -> Result<(), HeartbeatError> {
+        let known = self.members.get(replaced);
+        if id == replaced && known.is_some_and(|it| it.metadata == *metadata) {
+            return Ok(());
+        }
+        let encoded = metadata.to_bytes(0).ok().filter(|it| it.len() <= capacity.record_bytes);
+        let encoded = encoded.ok_or_else(|| {
+            GroupError::InvalidRequest
+                .because(format!("the member's metadata exceeds {} bytes", capacity.record_bytes))
+        })?;
+        let growth = self
+            .size_of(id, metadata, encoded.len())
+            .saturating_sub(known.map_or(0, |it| it.bytes));
+        if known.is_none() && self.members.len() >= capacity.members as usize {
+            let message =
+                format!("the group has reached its limit of {} members", capacity.members);
+            return Err(GroupError::GroupMaxSizeReached.because(message));
+        }
+        if growth > 0 && self.member_bytes + growth > MAX_GROUP_BYTES {
+            let message =
+                format!("the group's members would use more than {MAX_GROUP_BYTES} bytes");
+            return Err(GroupError::GroupMaxSizeReached.because(message));
+        }
+        if growth > capacity.available_bytes {
+            return Err(HeartbeatError::out_of_memory());
+        }
+        if known.is_none() {
+            self.bump_epoch();
+        } else if id != replaced {
+            let old = self.take_member(replaced).expect("it is known");
+            self.records.extend(self.member_tombstones(replaced));
+            self.member_mut(id).target = old.target;
+            self.set_current(id, Current { epoch: JOIN_EPOCH, ..old.current });
+            self.store_current(id);
+        }
+        // The decoded copy does not keep the request's frame in memory.
+        let copy =
+            P::Metadata::decode_exact(encoded.clone(), 0).unwrap_or_else(|_| metadata.clone());
+        self.set_metadata(id, copy, encoded.len());
+        self.store_metadata(id);
+        Ok(())
+    }
+
+    pub(super) fn set_metadata(
+        &mut self,
+        id: &Arc<str>,
+        metadata: P::Metadata,
+        encoded_bytes: usize,
+    ) {
+        let bytes = self.size_of(id, &metadata, encoded_bytes);
+        let member = self.member_mut(id);
+        member.metadata = metadata;
+        let before = std::mem::replace(&mut member.bytes, bytes);
+        self.member_bytes = self.member_bytes - before + bytes;
+        self.revision = self.revision.wrapping_add(1);
+    }
+
+    pub(super) fn set_current(&mut self, id: &Arc<str>, current: Current<P::Unit>) {
+        let before = std::mem::replace(&mut self.member_mut(id).current, current);
+        let (id, member) = self.members.get_key_value(id).expect("it was just updated");
+        for unit in before.units() {
+            self.owners.remove(&(unit.clone(), Arc::clone(id)));
+        }
+        self.owners.extend(member.current.units().map(|unit| (unit.clone(), Arc::clone(id))));
+        self.revision = self.revision.wrapping_add(1);
+    }
+
+    /// Removes a member from memory only.
+    pub(super) fn take_member(&mut self, id: &Arc<str>) -> Option<Member<P>> {
+        let member = self.members.remove(id)?;
+        for unit in member.current.units() {
+            self.owners.remove(&(unit.clone(), Arc::clone(id)));
+        }
+        self.member_bytes -= member.bytes;
+        self.revision = self.revision.wrapping_add(1);
+        Some(member)
+    }
+
+    pub(super) fn remove_member(&mut self, id: &Arc<str>, now: Now) {
+        self.take_member(id);
+        self.records.extend(self.member_tombstones(id));
+        self.bump_epoch();
+        if self.members.is_empty() {
+            self.assignment_epoch = self.epoch;
+            self.next_assignment = Duration::ZERO;
+            self.is_restored = false;
+            self.emptied_at_ms = now.wall_ms;
+            self.protocol.on_empty();
+            self.store_emptied_at();
+        }
+    }
+
+    pub(super) fn remove_members(&mut self, now: Now, is_gone: impl Fn(&Member<P>) -> bool) {
+        let gone = self.members.iter().filter(|(_, member)| is_gone(member));
+        for id in gone.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
+            self.remove_member(&id, now);
+        }
+    }
+
+    /// Extends a member's session. With `is_rebalancing` its rebalance timeout starts or keeps running.
+    pub(super) fn renew(
+        &mut self,
+        id: &Arc<str>,
+        is_rebalancing: bool,
+        settings: &GroupSettings,
+        now: Now,
+    ) {
+        let member = self.member_mut(id);
+        member.session_deadline =
+            now.after(duration(P::session_timeout_ms(&member.metadata, settings)));
+        let timeout = duration(P::rebalance_timeout_ms(&member.metadata));
+        member.rebalance_deadline =
+            is_rebalancing.then(|| member.rebalance_deadline.unwrap_or(now.after(timeout)));
+        let deadline = member.deadline();
+        self.wake = Some(self.wake.map_or(deadline, |at| at.min(deadline)));
+    }
+
+    /// Completes loading or conversion.
+    pub(super) fn start_timers(&mut self, step: &Step<'_>) {
+        let settings = step.cluster.group_settings(&self.id);
+        let newest = self.members.values().map(|it| it.current.epoch.max(1)).max();
+        self.assignment_epoch = newest.unwrap_or(self.epoch);
+        self.epoch = self.epoch.max(self.assignment_epoch);
+        self.is_restored = newest.is_some();
+        // Members must not mistake it for a revision of the previous coordinator.
+        self.revision = step.now.wall_ms as i32;
+        for id in self.members.keys().cloned().collect::<Vec<_>>() {
+            let member = self.member_mut(&id);
+            member.target = member.current.assigned.keys().cloned().collect();
+            let is_revoking = !member.current.revoking.is_empty();
+            self.renew(&id, is_revoking, &settings, step.now);
+        }
+    }
+}

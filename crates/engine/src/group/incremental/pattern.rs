@@ -1,0 +1,111 @@
+//! Resolves a subscription pattern to the topics that it matches and that the subscriber may describe.
+//!
+//! Each heartbeat does a bounded amount of matching, so that no pattern can stall its shard.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use regex_lite::{Regex, RegexBuilder};
+use wire::acl::{Operation, ResourceType};
+
+use super::{HeartbeatError, Principal};
+use crate::group::GroupError;
+use crate::group::state::Step;
+use crate::security::{Acls, Requester};
+
+const MAX_PATTERN_BYTES: usize = 4096;
+/// The smallest of these limits that a compiled pattern fits estimates its cost.
+const SIZE_LIMITS: [usize; 4] = [4 << 10, 16 << 10, 64 << 10, 256 << 10];
+/// The work per heartbeat, as compiled bytes times name bytes: about 4,000 typical names for a simple pattern.
+const SCAN_BUDGET: usize = 1 << 29;
+
+#[derive(Debug)]
+pub(super) struct Pattern {
+    regex: Regex,
+    size: usize,
+    /// The result of the last complete scan.
+    pub(super) topics: BTreeSet<Arc<str>>,
+    /// The last name that the running scan has tested, and its matches so far.
+    scan: Option<(Arc<str>, BTreeSet<Arc<str>>)>,
+    checked_version: Option<u64>,
+    /// The sum of all topic ids, and the ACLs, when the last scan started.
+    inputs: Option<(u128, Arc<Acls>)>,
+}
+
+impl Pattern {
+    pub(super) fn new(pattern: &str) -> Result<Self, HeartbeatError> {
+        let invalid = |cause: String| {
+            GroupError::InvalidRegularExpression
+                .because(format!("invalid subscription pattern: {cause}"))
+        };
+        if pattern.len() > MAX_PATTERN_BYTES {
+            return Err(invalid(format!("it is longer than {MAX_PATTERN_BYTES} bytes")));
+        }
+        let mut cause = String::new();
+        for size in SIZE_LIMITS {
+            let build = |text: &str| RegexBuilder::new(text).size_limit(size).build();
+            // It must be valid by itself: `a)|(b` would escape the anchors.
+            match build(pattern).and_then(|_| build(&format!("^(?:{pattern})$"))) {
+                Ok(regex) => {
+                    return Ok(Self {
+                        regex,
+                        size,
+                        topics: BTreeSet::new(),
+                        scan: None,
+                        checked_version: None,
+                        inputs: None,
+                    });
+                }
+                Err(error) => cause = error.to_string(),
+            }
+        }
+        Err(invalid(cause))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        2 * self.size + 32 * self.topics.len()
+    }
+
+    pub(super) fn is_scanning(&self) -> bool {
+        self.scan.is_some()
+    }
+
+    /// Starts or continues a scan if topics or ACLs have changed. Returns whether [`Self::topics`] changed.
+    pub(super) fn resolve(&mut self, principal: Option<&Principal>, step: &Step<'_>) -> bool {
+        let image = step.cluster.image();
+        let acls = &image.security().acls;
+        if self.scan.is_none()
+            && self.checked_version.replace(step.cluster_version) != Some(step.cluster_version)
+        {
+            let ids =
+                image.topics().map(|it| u128::from_be_bytes(it.id.0)).fold(0, u128::wrapping_add);
+            if !self.inputs.as_ref().is_some_and(|it| it.0 == ids && Arc::ptr_eq(&it.1, acls)) {
+                self.inputs = Some((ids, Arc::clone(acls)));
+                self.scan = Some(Default::default());
+            }
+        }
+        let Some((last, mut matches)) = self.scan.take() else { return false };
+        let requester = principal.map(|it| Requester {
+            principal: &it.name,
+            address: it.address,
+            allow_by_default: it.allow_by_default,
+        });
+        let may_describe = |name| {
+            requester
+                .as_ref()
+                .is_none_or(|it| acls.allows(it, Operation::Describe, ResourceType::Topic, name))
+        };
+        let mut work = 0;
+        for name in image.topics().map(|it| &it.name).skip_while(|name| **name <= last) {
+            if self.regex.is_match(name) && may_describe(name) {
+                matches.insert(Arc::clone(name));
+            }
+            work += self.size * name.len();
+            if work >= SCAN_BUDGET {
+                self.scan = Some((Arc::clone(name), matches));
+                return false;
+            }
+        }
+        std::mem::replace(&mut self.topics, matches) != self.topics
+    }
+}

@@ -1,0 +1,117 @@
+//! The sticky task assignor. Subtopologies and members are indexes.
+//!
+//! Active tasks are balanced like partitions, and one without an owner goes to a member that has its standby.
+//! The copies of a task are on different processes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::assignor::{MAX_ROUNDS, Slot, Subscriptions};
+
+/// The tasks of each member.
+pub(super) struct Placement {
+    pub(super) active: Vec<Vec<Slot>>,
+    pub(super) standby: Vec<Vec<Slot>>,
+}
+
+pub(super) struct Tasks<'a> {
+    /// The task count of each subtopology.
+    pub(super) counts: Vec<i32>,
+    /// The standbys per task of each subtopology; 0 for a stateless one.
+    pub(super) standbys: Vec<usize>,
+    /// The process of each member.
+    pub(super) processes: Vec<&'a str>,
+}
+
+fn holders(tasks: &[Vec<Slot>]) -> BTreeMap<Slot, Vec<usize>> {
+    let mut holders: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
+    for (member, slots) in tasks.iter().enumerate() {
+        slots.iter().for_each(|slot| holders.entry(*slot).or_default().push(member));
+    }
+    holders
+}
+
+impl Tasks<'_> {
+    pub(super) fn assign(&self, previous: Placement) -> Placement {
+        let (owners, mut with_state) = (holders(&previous.active), holders(&previous.standby));
+        let mut active = previous.active;
+        for (slot, members) in with_state.iter().filter(|(slot, _)| !owners.contains_key(slot)) {
+            let promoted =
+                members.iter().min_by_key(|it| active[**it].len()).expect("it has a holder");
+            active[*promoted].push(*slot);
+        }
+        let input = Subscriptions {
+            partitions: self.counts.clone(),
+            sets: vec![(0..self.counts.len()).collect()],
+            members: vec![0; self.processes.len()],
+        };
+        let active = input.uniform(active);
+        for (slot, members) in owners {
+            with_state.entry(slot).or_default().extend(members);
+        }
+        Placement { standby: self.assign_standbys(&active, &with_state), active }
+    }
+
+    fn assign_standbys(
+        &self,
+        active: &[Vec<Slot>],
+        with_state: &BTreeMap<Slot, Vec<usize>>,
+    ) -> Vec<Vec<Slot>> {
+        let process_count = BTreeSet::from_iter(&self.processes).len();
+        let wanted = |slot: &Slot| (1 + self.standbys[slot.1]).min(process_count);
+        // Whether `member` may hold the copy at index `at`.
+        let fits = |copies: &[usize], at: usize, member: usize| {
+            copies
+                .iter()
+                .enumerate()
+                .all(|(index, it)| index == at || self.processes[*it] != self.processes[member])
+        };
+        // The first holder of each task runs it.
+        let mut tasks = holders(active);
+        let mut loads: Vec<usize> = active.iter().map(Vec::len).collect();
+        for (slot, copies) in &mut tasks {
+            for member in with_state.get(slot).into_iter().flatten() {
+                if copies.len() < wanted(slot) && fits(copies, copies.len(), *member) {
+                    copies.push(*member);
+                    loads[*member] += 1;
+                }
+            }
+        }
+        let mut ordered: BTreeSet<(usize, usize)> = loads.iter().copied().zip(0..).collect();
+        for round in 0..MAX_ROUNDS {
+            // The first round only adds copies, which may restore the balance without a move.
+            let mut is_settled = round > 0;
+            for (slot, copies) in &mut tasks {
+                let first = if round == 0 { copies.len() } else { 1 };
+                for at in first..wanted(slot) {
+                    let holder = copies.get(at).copied();
+                    let mut lighter = ordered
+                        .iter()
+                        .take_while(|(load, _)| holder.is_none_or(|it| load + 1 < loads[it]));
+                    let Some(&(_, receiver)) = lighter.find(|(_, it)| fits(copies, at, *it)) else {
+                        continue;
+                    };
+                    for (member, change) in
+                        holder.map(|it| (it, -1)).into_iter().chain([(receiver, 1)])
+                    {
+                        ordered.remove(&(loads[member], member));
+                        loads[member] = loads[member].strict_add_signed(change);
+                        ordered.insert((loads[member], member));
+                    }
+                    match copies.get_mut(at) {
+                        Some(copy) => *copy = receiver,
+                        None => copies.push(receiver),
+                    }
+                    is_settled = false;
+                }
+            }
+            if is_settled {
+                break;
+            }
+        }
+        let mut standby = vec![Vec::new(); active.len()];
+        for (slot, copies) in tasks {
+            copies[1..].iter().for_each(|member| standby[*member].push(slot));
+        }
+        standby
+    }
+}

@@ -1,0 +1,199 @@
+//! The consumer protocol.
+
+use GroupError::*;
+
+use super::*;
+
+type Heartbeat = ConsumerGroupHeartbeatRequest;
+
+/// `a` owns all partitions, and `b` has just joined.
+fn pair() -> (Coordinator, Heartbeat, Heartbeat) {
+    let (mut c, mut a, mut b) = (Coordinator::new(""), member("a"), member("b"));
+    assert_eq!(c.beat(&mut a), Ok(vec![0, 1, 2, 3]));
+    assert_eq!(c.beat(&mut b), Ok(vec![]));
+    (c, a, b)
+}
+
+#[test]
+fn a_partition_moves_only_after_its_revocation_across_any_restart() {
+    for restarts in 0..16 {
+        let (mut c, a, b) = pair();
+        let mut members = [a, b];
+        for (step, expected) in [vec![0, 1], vec![], vec![0, 1], vec![2, 3]].into_iter().enumerate()
+        {
+            if restarts >> step & 1 == 1 {
+                c.restart();
+            }
+            assert_eq!(c.beat(&mut members[step % 2]), Ok(expected));
+        }
+        c.beat(&mut members[0]).unwrap();
+        let written = c.log.len();
+        c.restart();
+        c.beat(&mut members[1]).unwrap();
+        assert_eq!((c.summary(), c.log.len()), ("consumer Stable 2".into(), written));
+    }
+}
+
+#[test]
+fn an_old_epoch_is_valid_only_for_partitions_that_the_member_kept() {
+    let (mut c, mut a, _) = pair();
+    let mut zombie = a.clone();
+    c.beat(&mut a).unwrap();
+    assert_eq!(c.commit("a", a.member_epoch, 3), None);
+    c.beat(&mut a.clone()).unwrap();
+    c.restart();
+    assert_eq!(c.commit("a", a.member_epoch, 0), None);
+    assert_eq!(c.commit("a", a.member_epoch, 3), Some(StaleMemberEpoch));
+    assert_eq!(c.groups.check_offset_fetch("g", "a", a.member_epoch), Err(StaleMemberEpoch));
+    assert_eq!(c.beat(&mut zombie), Err(FencedMemberEpoch));
+    assert_eq!(c.beat(&mut a), Ok(vec![0, 1]), "a retry after a lost response");
+}
+
+#[test]
+fn members_time_out_and_the_group_expires_after_its_offsets() {
+    let (mut c, mut a, mut b) = pair();
+    assert_eq!(c.commit("a", a.member_epoch, 0), None);
+    for _ in 0..2 {
+        c.beat(&mut a.clone()).unwrap();
+        c.wait(5);
+    }
+    assert_eq!(c.beat(&mut a), Err(UnknownMemberId), "it never revoked");
+    assert_eq!(c.beat(&mut b), Ok(vec![0, 1, 2, 3]));
+    assert_eq!(c.ask(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Err(NonEmptyGroup)));
+    for (seconds, expected) in
+        [(44, "consumer Stable 1"), (1, "consumer Empty 0"), (604_799, "consumer Empty 0"), (1, "")]
+    {
+        c.wait(seconds);
+        let (effects, _) = c.groups.expire(c.now);
+        c.store(effects);
+        if expected != "consumer Stable 1" {
+            assert_eq!(c.groups.member_bytes(), 0);
+            c.restart();
+        }
+        assert_eq!(c.summary(), expected);
+    }
+}
+
+#[test]
+fn a_static_member_returns_without_a_rebalance() {
+    let mut c = Coordinator::new("");
+    let [mut old, mut new] =
+        ["a", "b"].map(|id| Heartbeat { instance_id: Some("pod-0".into()), ..member(id) });
+    let owned = c.beat(&mut old);
+    assert_eq!(c.beat(&mut new), Err(UnreleasedInstanceId));
+    c.beat(&mut Heartbeat { member_epoch: -2, ..old.clone() }).unwrap();
+    c.restart();
+    assert_eq!((c.beat(&mut new), new.member_epoch), (owned, old.member_epoch));
+    assert_eq!(c.beat(&mut old), Err(FencedInstanceId));
+}
+
+fn with_pattern(id: &str, pattern: &str) -> Heartbeat {
+    Heartbeat {
+        subscribed_topic_names: None,
+        subscribed_topic_regex: Some(pattern.into()),
+        ..member(id)
+    }
+}
+
+#[test]
+fn a_pattern_matches_whole_names_and_follows_topics_and_acls() {
+    let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", "x|u.?"));
+    for (name, count, owned) in [("u", 1, 1), ("xu", 1, 1), ("u", 3, 3), ("u2", 2, 5)] {
+        c.topic(name, count);
+        assert_eq!(c.beat(&mut a).unwrap().len(), owned);
+    }
+    c.apply(&Record::RemoveTopic { id: topic_id("u") });
+    assert_eq!(c.beat(&mut a), Ok(vec![0, 1]));
+    c.restart();
+    c.caller.principal = Some(Principal {
+        name: "User:eve".into(),
+        address: [127, 0, 0, 1].into(),
+        allow_by_default: false,
+    });
+    assert_eq!(c.beat(&mut with_pattern("b", ".*")), Ok(vec![]));
+    c.caller.principal = None;
+    assert_eq!(c.beat(&mut a), Ok(vec![0, 1]));
+}
+
+#[test]
+fn an_expensive_pattern_is_matched_over_several_heartbeats() {
+    let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", "[0-9]+|(x{50}){50}"));
+    (0..30).for_each(|index| c.topic(&format!("{index:0200}"), 1));
+    assert_eq!([(); 3].map(|()| c.beat(&mut a).unwrap().len()), [0, 0, 30]);
+}
+
+#[test]
+fn the_assignment_interval_delays_new_partitions_but_not_an_unsubscription() {
+    let (mut c, mut a) =
+        (Coordinator::new("group.consumer.assignment.interval.ms=1000"), member("a"));
+    c.topic("u", 1);
+    c.beat(&mut a).unwrap();
+    a.subscribed_topic_names = Some(vec!["u".into()]);
+    assert_eq!((c.beat(&mut a), c.summary()), (Ok(vec![]), "consumer Assigning 1".into()));
+    c.wait(1);
+    assert_eq!(c.beat(&mut a), Ok(vec![0]));
+}
+
+#[test]
+fn a_reset_runs_once_and_fences_commits_from_before_it() {
+    let (mut c, mut a, _) = pair();
+    let reset = |c: &mut Coordinator, mode| {
+        let target = ResetTarget {
+            partition: TopicPartition::new("t", 0),
+            topic_id: topic_id("t"),
+            offset: 1,
+            leader_epoch: -1,
+            metadata: "".into(),
+        };
+        let request = ResetRequest {
+            group: "g".into(),
+            token: "x".into(),
+            mode,
+            must_exist: true,
+            expected_generation: None,
+            targets: vec![target],
+        };
+        let Reply::Reset(result) = c.ask(Request::Reset(request)) else { unreachable!() };
+        result.map(|it| it.already_done)
+    };
+    assert_eq!(reset(&mut c, ResetMode::Fail), Err(NonEmptyGroup));
+    assert_eq!(reset(&mut c, ResetMode::Fence), Ok(false));
+    c.restart();
+    assert_eq!(c.beat(&mut a), Err(UnknownMemberId));
+    c.beat(&mut member("a")).unwrap();
+    assert_eq!(c.commit("a", a.member_epoch, 0), Some(StaleMemberEpoch));
+    assert_eq!(
+        (reset(&mut c, ResetMode::Fence), c.summary()),
+        (Ok(true), "consumer Stable 1".into())
+    );
+}
+
+#[test]
+fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
+    let mut c = Coordinator::new("group.consumer.max.size=32");
+    for index in 0..32 {
+        c.beat(&mut with_pattern(&index.to_string(), &index.to_string())).unwrap();
+    }
+    let written = c.log.len();
+    let names = (0..40).map(|it| format!("{it:030000}").into()).collect();
+    for (mut request, error) in [
+        (member("a"), GroupMaxSizeReached),
+        (member(" "), InvalidRequest),
+        (member(&"a".repeat(40_000)), InvalidRequest),
+        (with_pattern("a", "33rd"), InvalidRegularExpression),
+        (with_pattern("0", "a)|(b"), InvalidRegularExpression),
+        (with_pattern("0", "(a{999}){999}"), InvalidRegularExpression),
+        (Heartbeat { subscribed_topic_names: Some(names), ..member("0") }, InvalidRequest),
+        (Heartbeat { server_assignor: Some("sticky".into()), ..member("0") }, UnsupportedAssignor),
+        (Heartbeat { member_epoch: -2, ..member("0") }, InvalidRequest),
+        (Heartbeat { member_epoch: 99, ..member("0") }, FencedMemberEpoch),
+        (Heartbeat { member_epoch: 1, group_id: "h".into(), ..member("0") }, UnknownMemberId),
+    ] {
+        assert_eq!(c.beat(&mut request), Err(error));
+    }
+    c.caller.available_bytes = 0;
+    assert_eq!(c.beat(&mut member("0")), Err(CoordinatorNotAvailable));
+    c.apply(&Record::Feature { name: GROUP_VERSION.into(), level: 0 });
+    assert_eq!(c.beat(&mut member("0")), Err(UnsupportedVersion));
+    assert_eq!((c.log.len(), c.groups.list().len()), (written, 1));
+}

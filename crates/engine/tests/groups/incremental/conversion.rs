@@ -1,0 +1,124 @@
+//! Conversion between classic and consumer groups.
+
+use bytes::Bytes;
+use wire::Message;
+use wire::embedded::{self, ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+
+use super::*;
+
+fn encode(message: &impl Message) -> Bytes {
+    [&[0, 1][..], &message.to_bytes(1).expect("it is small")].concat().into()
+}
+
+/// A cooperative classic member joins while it owns `owned`, and syncs. As the leader it assigns `lead` to itself.
+fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i32]) -> Vec<i32> {
+    let owned = embedded::consumer_protocol_subscription::TopicPartition {
+        topic: "t".into(),
+        partitions: owned.to_vec(),
+        ..Default::default()
+    };
+    let subscription = ConsumerProtocolSubscription {
+        topics: vec!["t".into()],
+        owned_partitions: vec![owned],
+        ..Default::default()
+    };
+    let join = JoinRequest {
+        group: "g".into(),
+        member_id: member.member_id.clone(),
+        instance_id: None,
+        client_id: "old".into(),
+        client_host: "".into(),
+        session_timeout_ms: 30_000,
+        rebalance_timeout_ms: 30_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![("cooperative-sticky".into(), encode(&subscription))],
+        require_member_id: false,
+        supports_skip_assignment: true,
+        fresh_id: 1,
+        room_bytes: usize::MAX,
+    };
+    let Reply::Join(joined) = c.ask(Request::Join(join)) else { unreachable!() };
+    assert_eq!((joined.error, joined.leader.is_empty()), (None, lead.is_empty()));
+    *member = sender(&joined.member_id, joined.generation);
+    let own = embedded::consumer_protocol_assignment::TopicPartition {
+        topic: "t".into(),
+        partitions: lead.to_vec(),
+        ..Default::default()
+    };
+    let own = encode(&ConsumerProtocolAssignment {
+        assigned_partitions: vec![own],
+        ..Default::default()
+    });
+    let sync = SyncRequest {
+        group: "g".into(),
+        member: member.clone(),
+        protocol_type: None,
+        protocol_name: joined.protocol_name,
+        assignments: vec![(joined.member_id, own)],
+    };
+    let Reply::Sync(Ok(synced)) = c.ask(Request::Sync(sync)) else { panic!("the sync failed") };
+    let assignment = ConsumerProtocolAssignment::decode_exact(synced.assignment.slice(2..), 0);
+    assignment
+        .expect("a valid assignment")
+        .assigned_partitions
+        .into_iter()
+        .flat_map(|it| it.partitions)
+        .collect()
+}
+
+fn must_rejoin(c: &mut Coordinator, member: &MemberRef) -> bool {
+    let result =
+        c.groups.heartbeat(&HeartbeatRequest { group: "g".into(), member: member.clone() }, c.now);
+    result.inspect_err(|error| assert_eq!(*error, GroupError::RebalanceInProgress)).is_err()
+}
+
+const ALL: [i32; 4] = [0, 1, 2, 3];
+
+#[test]
+fn a_live_group_converts_and_converts_back_with_its_offsets() {
+    let (mut c, mut old, mut new) = (Coordinator::new(""), sender("", -1), member("new"));
+    rejoin(&mut c, &mut old, &[], &ALL);
+    assert_eq!(c.beat(&mut new), Ok(vec![]));
+    c.restart();
+    assert_eq!(c.commit(&old.member_id, old.generation, 3), None);
+    for owned in [&ALL[..], &[0, 1]] {
+        assert_eq!(c.beat(&mut new), Ok(vec![]));
+        assert!(must_rejoin(&mut c, &old));
+        assert_eq!(rejoin(&mut c, &mut old, owned, &[]), [0, 1]);
+    }
+    assert_eq!((c.beat(&mut new), c.summary()), (Ok(vec![2, 3]), "consumer Stable 2".into()));
+    assert!(!must_rejoin(&mut c, &old));
+
+    new.member_epoch = -1;
+    c.beat(&mut new).unwrap();
+    c.restart();
+    for lead in [&[][..], &ALL] {
+        assert!(must_rejoin(&mut c, &old));
+        assert_eq!(rejoin(&mut c, &mut old, &[0, 1], lead), ALL);
+    }
+    c.restart();
+    assert_eq!(c.summary(), "classic Stable 1");
+    assert_eq!(c.groups.fetch_offsets("g", &OffsetsWanted::All)[0].offset, 7);
+}
+
+#[test]
+fn a_cooperative_revocation_that_is_under_way_survives_the_conversion() {
+    let (mut c, mut old, mut new) = (Coordinator::new(""), sender("", -1), member("new"));
+    rejoin(&mut c, &mut old, &ALL, &[0, 1]);
+    assert_eq!(c.beat(&mut new), Ok(vec![]));
+    rejoin(&mut c, &mut old, &[0, 1], &[]);
+    assert_eq!(c.beat(&mut new), Ok(vec![2, 3]));
+}
+
+#[test]
+fn without_online_migration_only_an_empty_group_converts() {
+    let mut c = Coordinator::new("group.consumer.migration.policy=DISABLED");
+    for _ in 0..2 {
+        rejoin(&mut c, &mut sender("", -1), &[], &ALL);
+        assert_eq!(c.beat(&mut member("new")), Err(GroupError::GroupIdNotFound));
+        c.wait(60);
+        assert_eq!(c.beat(&mut member("new")), Ok(ALL.into()));
+        c.wait(60);
+        c.restart();
+    }
+}
