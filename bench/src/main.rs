@@ -20,6 +20,7 @@ mod latency;
 mod load;
 mod metrics;
 mod payload;
+mod rebalance;
 mod security;
 mod server;
 mod tiers;
@@ -55,6 +56,8 @@ enum Command {
     Compaction(compaction::Args),
     /// Tell what `/metrics` costs with very many partitions and groups.
     Metrics(metrics::Args),
+    /// Compare with Apache Kafka how fast a large consumer group admits one more member.
+    Rebalance(rebalance::Args),
     /// Measure TLS against Apache Kafka, ACLs, quotas and unauthenticated connections.
     Security(security::Args),
     /// Compare transaction commits with Apache Kafka, and measure the memory of transactional ids.
@@ -71,6 +74,7 @@ fn main() -> Result<()> {
         Command::Compare(args) => compare::run(&args),
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
+        Command::Rebalance(args) => rebalance::run(&args),
         Command::Security(args) => security::run(&args),
         Command::Transactions(args) => transactions::run(&args),
         Command::Metrics(args) => metrics::run(&args),

@@ -133,6 +133,22 @@ impl Kafka {
         Ok(text)
     }
 
+    /// Runs a tool with the space-separated `words`. Its output must contain `expected`, with any spacing.
+    pub fn expect_output(
+        &self,
+        class: &str,
+        bootstrap: &str,
+        words: &str,
+        expected: &str,
+    ) -> anyhow::Result<()> {
+        let arguments: Vec<_> =
+            ["--bootstrap-server", bootstrap].into_iter().chain(words.split(' ')).collect();
+        let output = self.tool(class, &arguments)?;
+        let is_there = output.split_whitespace().collect::<Vec<_>>().join(" ").contains(expected);
+        anyhow::ensure!(is_there, "{class} {words}: expected {expected:?} in:\n{output}");
+        Ok(())
+    }
+
     /// All jars, as Java's `-cp` takes them.
     pub fn classpath(&self) -> PathBuf {
         self.home.join("lib/*")

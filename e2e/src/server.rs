@@ -261,11 +261,15 @@ impl Server {
         let brokers = self.brokers;
         let mut text = head("Cluster", "shop");
         text += &format!("spec:\n  replicas: {brokers}\n  storage: {{size: 4Gi}}\n");
+        // Members of the consumer protocol take their timeouts from the broker.
+        let mut config = "group.consumer.session.timeout.ms: '6000', group.consumer.heartbeat.interval.ms: '500'".to_owned();
         if let Some(endpoint) = &self.endpoint {
             text +=
                 &format!("  tieredStorage: {{bucket: 's3://{BUCKET}', endpoint: '{endpoint}'}}\n");
-            text += "  config: {klamm.remote.copy.max.lag.ms: '1000', log.retention.check.interval.ms: '1000'}\n";
+            config +=
+                ", klamm.remote.copy.max.lag.ms: '1000', log.retention.check.interval.ms: '1000'";
         }
+        text += &format!("  config: {{{config}}}\n");
         for Topic { name, partitions } in &self.topics {
             text += &head("Topic", name);
             text += &format!("spec:\n  clusterRef: {{name: shop}}\n  replicas: {brokers}\n");

@@ -62,6 +62,10 @@ enum Command {
     E2e(Passed),
     /// Kill brokers and workers under transactional clients and the examples, and check their output.
     ExactlyOnce(Passed),
+    /// Run real clients and Kafka's tools with the consumer group protocol while processes are killed.
+    Groups(Passed),
+    /// Compare with Apache Kafka how fast a large consumer group admits one more member.
+    Rebalance(Passed),
     /// Fail one of three brokers under load and measure the pause in acknowledgements. Compares
     /// with Apache Kafka.
     Failover(Passed),
@@ -125,6 +129,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::E2e(passed) => e2e::run(root, passed),
         Command::ExactlyOnce(passed) => programs::harm(root, "exactly-once", &passed),
         Command::Failover(passed) => programs::harm(root, "failover", &passed),
+        Command::Groups(passed) => programs::harm(root, "groups", &passed),
+        Command::Rebalance(passed) => programs::measure(root, "rebalance", &passed),
         Command::Frames(args) => frames::run(root, &args),
         Command::Image(args) => image::run(root, &args),
         Command::Conformance(passed) => programs::harm(root, "conformance", &passed),

@@ -8,7 +8,7 @@
 //! | `Property: no_acked_loss` | this must fail, and nothing else counts |
 //! | `Brokers: 3` | with so many brokers in the storm; else with one |
 //! | `Bucket: true` | only in the seeds in which old segments go to a bucket: the others cannot notice |
-//! | `Transactions: true` | with the transaction workload |
+//! | `Workload: transactions` | with this workload; else with `records` |
 //! | `Tests: engine` | the property is a test of this package: the storm would need too much luck |
 //!
 //! It is caught if the property fails within so many seeds, on all of which the tree without it passes.
@@ -56,7 +56,7 @@ struct Mutant {
 /// What must notice a mutant.
 enum Judge {
     /// The storm, with so many brokers; in all seeds, or in those with a bucket.
-    Storm { brokers: usize, needs_bucket: bool, transactions: bool },
+    Storm { brokers: usize, needs_bucket: bool, workload: String },
     /// A test of a package.
     Tests { package: String },
 }
@@ -79,19 +79,23 @@ enum By {
     Storm {
         brokers: usize,
         seed: u64,
-        #[serde(default)]
-        transactions: bool,
+        #[serde(default = "default_workload")]
+        workload: String,
     },
     Tests {
         package: String,
     },
 }
 
+fn default_workload() -> String {
+    "records".to_owned()
+}
+
 /// What the tree without a mutant has to pass.
 #[derive(Default)]
 struct Needed {
-    /// How many seeds, by the number of brokers and whether the workload has transactions.
-    seeds: BTreeMap<(usize, bool), u64>,
+    /// How many seeds, by the number of brokers and the workload.
+    seeds: BTreeMap<(usize, String), u64>,
     /// Tests, by package.
     tests: BTreeSet<(String, String)>,
 }
@@ -175,7 +179,7 @@ impl Mutant {
             (None, brokers) => Judge::Storm {
                 brokers: brokers.map_or(Ok(1), |n| n.parse())?,
                 needs_bucket: said.get("Bucket").map_or(Ok(false), |it| it.parse())?,
-                transactions: said.get("Transactions").map_or(Ok(false), |it| it.parse())?,
+                workload: said.get("Workload").map_or_else(default_workload, ToString::to_string),
             },
             (Some(_), Some(_)) => bail!("{name}: either tests or the storm must notice"),
         };
@@ -197,8 +201,8 @@ impl std::fmt::Display for By {
 impl Needed {
     fn add(&mut self, caught: &Caught) {
         match &caught.by {
-            By::Storm { brokers, seed, transactions } => {
-                let seeds = self.seeds.entry((*brokers, *transactions)).or_default();
+            By::Storm { brokers, seed, workload } => {
+                let seeds = self.seeds.entry((*brokers, workload.clone())).or_default();
                 *seeds = (*seeds).max(seed + 1);
             }
             By::Tests { package } => {
@@ -257,10 +261,10 @@ impl Scratch {
         let patch = mutant.patch.to_str().context("the patch's path is not text")?;
         command(&self.tree, "git", &["apply", patch]).context("the patch no longer applies")?;
         match &mutant.judge {
-            &Judge::Storm { brokers, needs_bucket, transactions } => {
+            &Judge::Storm { brokers, needs_bucket, ref workload } => {
                 let seed =
-                    self.first_broken(&mutant.property, brokers, needs_bucket, transactions, args)?;
-                Ok(By::Storm { brokers, seed, transactions })
+                    self.first_broken(&mutant.property, brokers, needs_bucket, workload, args)?;
+                Ok(By::Storm { brokers, seed, workload: workload.clone() })
             }
             Judge::Tests { package } => {
                 let verdict = self.test(package, &mutant.property)?;
@@ -278,7 +282,7 @@ impl Scratch {
         property: &str,
         brokers: usize,
         needs_bucket: bool,
-        transactions: bool,
+        workload: &str,
         args: &Args,
     ) -> Result<u64> {
         self.build().context("the mutant does not compile")?;
@@ -287,7 +291,7 @@ impl Scratch {
             .args(["--seeds", &seeds, "--brokers", &brokers, "--jobs", &args.jobs.to_string()])
             .args(["--until", property])
             .args(needs_bucket.then_some("--bucket"))
-            .args(transactions.then_some("--transactions"))
+            .args(["--workload", workload])
             .current_dir(&self.tree)
             .output()?;
         let told = String::from_utf8_lossy(&output.stdout);
@@ -326,12 +330,12 @@ impl Scratch {
     /// The tree as it is passes all that the mutants needed to be caught.
     fn pass(&self, args: &Args, needed: &Needed) -> Result<()> {
         self.build()?;
-        for ((brokers, transactions), seeds) in &needed.seeds {
+        for ((brokers, workload), seeds) in &needed.seeds {
             let (seeds, brokers) = (format!("0..{seeds}"), brokers.to_string());
             let jobs = args.jobs.to_string();
             let mut arguments =
                 vec!["--seeds", &seeds, "--brokers", &brokers, "--jobs", &jobs, "--fail-fast"];
-            arguments.extend(transactions.then_some("--transactions"));
+            arguments.extend(["--workload", workload]);
             command(&self.tree, &self.storm(), &arguments)?;
         }
         for (package, name) in &needed.tests {

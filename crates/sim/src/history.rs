@@ -43,6 +43,10 @@ pub struct CommitId(pub u64);
 /// One thing that a client did or saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
+    /// A member of the group workload reports its partitions.
+    Holds(crate::checks::groups::Holding),
+    /// The group workload ends at this virtual time.
+    GroupsEnd(Duration),
     /// An event of the transaction workload.
     Transaction(TxnEvent),
     /// Clients are going to write here, whether or not they are ever able to.
@@ -272,10 +276,10 @@ impl History {
         wanted.all(|partition| served.contains(partition))
     }
 
-    /// How many records were acknowledged.
+    /// How many records, or heartbeats of the group workload, were acknowledged.
     pub fn acked(&self) -> u64 {
         let records = self.events.iter().map(|event| match event {
-            Event::Acked { .. } => 1,
+            Event::Acked { .. } | Event::Holds(_) => 1,
             Event::Transaction(TxnEvent::Committed(_)) => {
                 crate::txn_history::RECORDS_PER_TRANSACTION
             }

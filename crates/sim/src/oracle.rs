@@ -55,6 +55,8 @@ impl<'a> Positions<'a> {
                 | Event::Stored { .. }
                 | Event::PowerLost { .. }
                 | Event::Transaction(_)
+                | Event::Holds(_)
+                | Event::GroupsEnd(_)
                 | Event::Healed
                 | Event::Placed { .. }
                 | Event::LeftBehind { .. }

@@ -124,6 +124,9 @@ func consume(broker, topic, group string, session, heartbeat time.Duration, rack
 	for _, rack := range rack {
 		where = append(where, kgo.Rack(rack), kgo.WithHooks(fetched{}))
 	}
+	if os.Getenv("GROUP_PROTOCOL") == "consumer" {
+		where = append(where, kgo.ServerSideBalancer())
+	}
 	client := connect(broker, append(where,
 		kgo.ConsumerGroup(group),
 		kgo.ConsumeTopics(topic),

@@ -89,8 +89,12 @@ public final class Orders {
         Properties settings = new Properties();
         settings.put("bootstrap.servers", broker);
         settings.put("group.id", group);
-        settings.put("session.timeout.ms", session);
-        settings.put("heartbeat.interval.ms", heartbeat);
+        if ("consumer".equals(System.getenv("GROUP_PROTOCOL"))) {
+            settings.put("group.protocol", "consumer");
+        } else {
+            settings.put("session.timeout.ms", session);
+            settings.put("heartbeat.interval.ms", heartbeat);
+        }
         settings.put("auto.offset.reset", "earliest");
         settings.put("key.deserializer", StringDeserializer.class.getName());
         settings.put("value.deserializer", StringDeserializer.class.getName());

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import os
 import signal
 import sys
 import threading
@@ -75,7 +76,7 @@ class Heartbeats(logging.Handler):
     """Tells of the answers to heartbeats, which librdkafka names only in its trace."""
 
     def emit(self, record):
-        if "Received HeartbeatResponse" in record.getMessage():
+        if "HeartbeatResponse (v" in record.getMessage():
             say("heartbeat")
         elif record.levelno > logging.DEBUG:
             print(record.getMessage(), file=sys.stderr)
@@ -93,12 +94,14 @@ def consume(broker, topic, group, session, heartbeat):
     logger = logging.getLogger("librdkafka")
     logger.setLevel(logging.DEBUG)
     logger.addHandler(Heartbeats())
+    protocol = {"session.timeout.ms": session, "heartbeat.interval.ms": heartbeat}
+    if os.environ.get("GROUP_PROTOCOL") == "consumer":
+        protocol = {"group.protocol": "consumer"}
     consumer = Consumer({
         "bootstrap.servers": broker,
         "group.id": group,
         "debug": "protocol",
-        "session.timeout.ms": int(session),
-        "heartbeat.interval.ms": int(heartbeat),
+        **protocol,
         "auto.offset.reset": "earliest",
     }, logger=logger)
     owned = set()

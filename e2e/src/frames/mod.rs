@@ -9,6 +9,7 @@
 
 pub mod broker;
 pub mod captured;
+mod group_samples;
 pub mod mutate;
 pub mod record;
 pub mod samples;

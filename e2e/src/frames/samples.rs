@@ -31,6 +31,7 @@ pub fn all(id: Uuid) -> Result<Vec<Frame>> {
     topics(&mut frames)?;
     replicas(&mut frames)?;
     settings(&mut frames)?;
+    super::group_samples::add_all(&mut frames)?;
     administration(&mut frames)?;
     super::transaction_samples::add_all(&mut frames, id)?;
     Ok(frames)

@@ -57,6 +57,7 @@ fn settings() -> String {
     let users: String =
         users().iter().map(|user| format!(" user_{}=\"{PASSWORD}\"", user.0)).collect();
     // The minimum session timeout rejects the JoinGroup sample, which would otherwise wait for other members.
+    // The long one keeps the assignment that decides whether ConsumerGroupDescribe is allowed.
     format!(
         "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
@@ -64,7 +65,8 @@ fn settings() -> String {
          required username=\"admin\" password=\"{PASSWORD}\" user_admin=\"{PASSWORD}\"{users};\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:admin;User:ANONYMOUS\nconnection.failed.authentication.delay.ms=0\n\
-         auto.create.topics.enable=false\noffsets.topic.num.partitions=1\ngroup.min.session.timeout.ms=7000"
+         auto.create.topics.enable=false\noffsets.topic.num.partitions=1\ngroup.min.session.timeout.ms=7000\n\
+         group.consumer.max.session.timeout.ms=3600000\ngroup.consumer.session.timeout.ms=3600000"
     )
 }
 

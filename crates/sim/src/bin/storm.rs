@@ -19,7 +19,7 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use clap::Parser;
 use sim::campaign::{Totals, Trial};
-use sim::klamm::{Klamm, has_bucket};
+use sim::klamm::{Klamm, Workload, has_bucket};
 use sim::panics::Panics;
 use sim::results;
 use sim::storm;
@@ -41,9 +41,9 @@ struct Args {
     /// Only those of them in which old segments go to a bucket: every fourth.
     #[arg(long)]
     bucket: bool,
-    /// Run the transaction workload instead of plain producers and groups.
-    #[arg(long)]
-    transactions: bool,
+    /// What the clients do.
+    #[arg(long, value_enum, default_value_t)]
+    workload: Workload,
     /// One seed only, told in full.
     #[arg(long)]
     seed: Option<u64>,
@@ -72,7 +72,7 @@ struct Args {
 
 impl Args {
     fn system(&self) -> Klamm {
-        Klamm::new(self.brokers).with_transactions(self.transactions)
+        Klamm::new(self.brokers).with_workload(self.workload)
     }
 
     fn wants(&self, seed: u64) -> bool {
@@ -200,7 +200,7 @@ fn run(args: &Args, commit: &str, done: &BTreeSet<u64>, trials: &mut Vec<Trial>)
 
 fn report(trials: &[Trial], args: &Args) -> Result<()> {
     let mut totals = Totals::with_checks(trials, args.brokers, args.system().checks());
-    if args.bucket && !args.transactions {
+    if args.bucket && args.workload == Workload::Records {
         totals.expect_mishaps();
     }
     let (counted, uncounted) = totals.trials;
@@ -211,7 +211,7 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
         }
     }
     for seed in &totals.broken {
-        let workload = if args.transactions { " --transactions" } else { "" };
+        let workload = format!(" --workload {:?}", args.workload).to_lowercase();
         let options = format!("--brokers {}{workload} --seed {seed}", args.brokers);
         println!("see it again: cargo run -p sim --bin storm -- {options} --trace");
     }

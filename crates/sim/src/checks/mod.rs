@@ -8,6 +8,7 @@ mod bucket_swept;
 mod bucket_whole;
 mod committed_offset_not_lost;
 mod converges;
+pub mod groups;
 mod loss_bounded;
 mod no_acked_loss;
 mod no_duplicate;

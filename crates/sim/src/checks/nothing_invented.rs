@@ -40,6 +40,8 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::PowerLost { .. }
             | Event::Wanted { .. }
             | Event::Transaction(_)
+            | Event::Holds(_)
+            | Event::GroupsEnd(_)
             | Event::Healed
             | Event::Placed { .. }
             | Event::LeftBehind { .. }

@@ -44,6 +44,8 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::Stored { .. }
             | Event::PowerLost { .. }
             | Event::Transaction(_)
+            | Event::Holds(_)
+            | Event::GroupsEnd(_)
             | Event::Healed
             | Event::Placed { .. }
             | Event::LeftBehind { .. }

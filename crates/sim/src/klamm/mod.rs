@@ -6,6 +6,7 @@
 //! | `read` | reads each topic from its beginning; reads all at the end |
 //! | `group` | joins, reads, commits, leaves or dies; asks for positions |
 //! | `transactions` | replaces these three in a run with transactions |
+//! | `rebalance` | replaces them in a run with consumer and streams groups |
 //! | `moves` | moves replicas and leaders about, where there are several brokers |
 //! | `upkeep` | takes votes, drains, leases, asks for equal shares, lets a broker come and go: what people do |
 //! | `bucket` | at the end, looks for what is in the bucket and should not be, and for what is not and should |
@@ -39,6 +40,7 @@ mod group;
 mod moves;
 mod produce;
 mod read;
+mod rebalance;
 mod replicas;
 mod transactions;
 mod upkeep;
@@ -60,6 +62,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a client waits after an error.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// What the clients of a run do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Workload {
+    /// Plain producers, readers and classic groups.
+    #[default]
+    Records,
+    /// Transactional workers.
+    Transactions,
+    /// Members of consumer and streams groups.
+    Groups,
+}
+
 /// A run with real brokers. Make one for each run.
 #[derive(Clone)]
 pub struct Klamm {
@@ -74,7 +88,7 @@ pub struct Klamm {
     rotten: Rc<RefCell<BTreeSet<HostId>>>,
     /// Whether the one that comes and goes is there, or on its way.
     joins: Rc<Cell<bool>>,
-    has_transactions: bool,
+    workload: Workload,
 }
 
 impl Klamm {
@@ -87,14 +101,14 @@ impl Klamm {
             failing: Rc::default(),
             rotten: Rc::default(),
             joins: Rc::default(),
-            has_transactions: false,
+            workload: Workload::Records,
         }
     }
 
-    /// Selects the transaction workload.
+    /// Selects the workload.
     #[must_use]
-    pub fn with_transactions(self, has_transactions: bool) -> Self {
-        Self { has_transactions, ..self }
+    pub fn with_workload(self, workload: Workload) -> Self {
+        Self { workload, ..self }
     }
 
     /// The id of the broker of a host.
@@ -107,11 +121,15 @@ impl Klamm {
 
 impl System for Klamm {
     fn checks(&self) -> &'static [Check] {
-        if self.has_transactions { &checks::transactions::ALL } else { &checks::ALL }
+        match self.workload {
+            Workload::Records => &checks::ALL,
+            Workload::Transactions => &checks::transactions::ALL,
+            Workload::Groups => &checks::groups::ALL,
+        }
     }
 
     fn tests_collection(&self) -> bool {
-        !self.has_transactions
+        self.workload == Workload::Records
     }
 
     fn build(&self, simulation: &Simulation) -> Vec<HostId> {
@@ -136,7 +154,11 @@ impl System for Klamm {
         let stop = Rc::new(Notify::new());
         self.stops.borrow_mut().insert(host, Rc::clone(&stop));
         let voters = &self.hosts.borrow()[..self.brokers];
-        let more = if self.has_transactions { transactions::SETTINGS } else { &[] };
+        let more = match self.workload {
+            Workload::Records => &[],
+            Workload::Transactions => transactions::SETTINGS,
+            Workload::Groups => rebalance::SETTINGS,
+        };
         let settings = settings(simulation.seed(), voters, (self.id(host), host), more);
         let (storm, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
@@ -235,8 +257,10 @@ impl System for Klamm {
 
     fn start_clients(&self, simulation: &Simulation, history: &SharedHistory) {
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
-        if self.has_transactions {
-            return transactions::start(simulation, &stage);
+        match self.workload {
+            Workload::Records => {}
+            Workload::Transactions => return transactions::start(simulation, &stage),
+            Workload::Groups => return rebalance::start(simulation, &stage),
         }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
             stage.record(Event::Wanted { partition });
@@ -268,11 +292,14 @@ impl System for Klamm {
     }
 
     fn collect(&self, simulation: &Simulation, history: &SharedHistory) -> LocalFuture<()> {
+        if self.workload == Workload::Groups {
+            return Box::pin(rebalance::finish(simulation.clone(), Rc::clone(history)));
+        }
         self.stop_clients(simulation);
         let auditor = simulation.add_host("auditor");
         let world = simulation.world(auditor);
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
-        if self.has_transactions {
+        if self.workload == Workload::Transactions {
             return Box::pin(transactions::audit(world, stage));
         }
         let (hosts, storm) = (self.hosts.borrow().clone(), simulation.clone());

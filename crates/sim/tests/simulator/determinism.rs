@@ -1,6 +1,6 @@
 //! A whole broker with its clients is a function of the seed: run twice, it tells the same story.
 
-use sim::klamm::Klamm;
+use sim::klamm::{Klamm, Workload};
 use sim::panics::Panics;
 use sim::storm::{self, Outcome};
 
@@ -23,9 +23,18 @@ fn a_seed_is_one_story_of_a_whole_broker() {
 
 #[test]
 fn the_transaction_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Transactions);
+}
+
+#[test]
+fn the_group_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Groups);
+}
+
+fn check(workload: Workload) {
     let panics = Panics::listen();
     let run =
-        |seed, lines| storm::run(&Klamm::new(3).with_transactions(true), seed, lines, &panics);
+        |seed, lines| storm::run(&Klamm::new(3).with_workload(workload), seed, lines, &panics);
     for seed in 0..12 {
         assert_eq!(run(seed, 0).broken, [], "seed {seed}");
     }

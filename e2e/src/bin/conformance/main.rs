@@ -55,7 +55,7 @@ log.cleaner.backoff.ms=1000
 #[derive(Parser)]
 #[command(name = "cargo xtask conformance")]
 struct Args {
-    /// Only these suites (kafka-go, librdkafka) or tests (TestConn, 0077).
+    /// Only these suites (kafka-go, librdkafka, librdkafka-consumer) or tests (TestConn, 0077).
     only: Vec<String>,
     /// Run against Apache Kafka, as the control.
     #[arg(long)]
@@ -172,7 +172,7 @@ fn run_all(
     let work = || -> Result<Vec<(String, Outcome)>> {
         let mut outcomes = Vec::new();
         while let Some(test) = next() {
-            let path = logs.join(format!("{test}.log"));
+            let path = logs.join(format!("{}-{test}.log", suite.name()));
             let log = File::create(&path)?;
             let status = suite.command(&test, dir).stdout(log.try_clone()?).stderr(log).status()?;
             let mut found = suite.outcomes(&test, &String::from_utf8_lossy(&fs::read(&path)?));

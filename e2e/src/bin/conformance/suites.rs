@@ -23,11 +23,12 @@ pub(crate) enum Outcome {
 /// A suite, and the directory in which it was built.
 pub(crate) enum Suite {
     KafkaGo(PathBuf),
-    Librdkafka(PathBuf),
+    /// With the `group.protocol` of its consumers.
+    Librdkafka(PathBuf, &'static str),
 }
 
 impl Suite {
-    pub(crate) fn build_all() -> Result<[Self; 2]> {
+    pub(crate) fn build_all() -> Result<[Self; 3]> {
         let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
         let go = cache::built("kafka-go-suite", &clients.join("kafka-go"), |dir| {
             let go = |arguments: &[&str]| {
@@ -40,13 +41,15 @@ impl Suite {
         let c = cache::built("librdkafka", &clients.join("librdkafka"), |dir| {
             cache::run(Command::new("./build.sh").current_dir(dir)).map(drop)
         })?;
-        Ok([Self::KafkaGo(go), Self::Librdkafka(c.join("librdkafka/tests"))])
+        let librdkafka = |protocol| Self::Librdkafka(c.join("librdkafka/tests"), protocol);
+        Ok([Self::KafkaGo(go), librdkafka("classic"), librdkafka("consumer")])
     }
 
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::KafkaGo(_) => "kafka-go",
-            Self::Librdkafka(_) => "librdkafka",
+            Self::Librdkafka(_, "classic") => "librdkafka",
+            Self::Librdkafka(..) => "librdkafka-consumer",
         }
     }
 
@@ -56,7 +59,7 @@ impl Suite {
             Self::KafkaGo(_) => {
                 "message.max.bytes=200000000\ngroup.initial.rebalance.delay.ms=3000"
             }
-            Self::Librdkafka(_) => "num.partitions=4\ngroup.initial.rebalance.delay.ms=3000",
+            Self::Librdkafka(..) => "num.partitions=4\ngroup.initial.rebalance.delay.ms=3000",
         }
     }
 
@@ -72,7 +75,7 @@ impl Suite {
                     cache::run(Command::new(built.join("suite")).args(["-test.list", "^Test"]))?;
                 listed.lines().map(str::to_owned).collect()
             }
-            Self::Librdkafka(built) => {
+            Self::Librdkafka(built, _) => {
                 let source = fs::read_to_string(built.join("test.c"))?;
                 let numbers =
                     source.lines().filter_map(|line| line.strip_prefix("_TEST_DECL(")?.get(..4));
@@ -128,7 +131,7 @@ impl Suite {
                 .env("KAFKA_VERSION", if is_transactional { "2.8.0" } else { KAFKA_VERSION })
                 .env("KAFKA_SKIP_NETTEST", "1"),
             // -L skips the tests that use no broker.
-            Self::Librdkafka(built) => command
+            Self::Librdkafka(built, protocol) => command
                 .args(["./test-runner", "-p1", "-L"])
                 .current_dir(built)
                 .env("LD_LIBRARY_PATH", "../src:../src-cpp")
@@ -139,6 +142,7 @@ impl Suite {
                 .env("KAFKA_PATH", dir)
                 .env("BROKERS", "localhost:9092")
                 .env("TEST_KAFKA_VERSION", KAFKA_VERSION)
+                .env("TEST_CONSUMER_GROUP_PROTOCOL", protocol)
                 .env("TESTS", test),
         };
         command
@@ -151,7 +155,7 @@ impl Suite {
                 let (state, rest) = line.trim_start().strip_prefix("--- ")?.split_once(": ")?;
                 Some((rest.split(' ').next()?, state))
             }
-            Self::Librdkafka(_) => {
+            Self::Librdkafka(..) => {
                 let mut cells = line.strip_prefix('|')?.split('|');
                 let name = cells.next()?.split(' ').find(|word| word.starts_with(test))?;
                 Some((name, cells.next()?))

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use e2e::cache;
+use e2e::kafka::Kafka;
 use e2e::process::until_each;
 use e2e::s3::{OWNER, S3Server};
 
@@ -44,20 +45,58 @@ fn distinct(lines: Vec<String>) -> Vec<String> {
     BTreeSet::from_iter(lines).into_iter().collect()
 }
 
-pub(crate) fn streams() -> Result<()> {
-    let (mut command, state) = (java("examples/streams")?, tempfile::tempdir()?);
-    let mut cluster = start_cluster(&["orders", "customers", "customer-totals"], &[])?;
-    let bootstrap = cluster.bootstrap();
+pub(crate) fn streams(protocol: &str) -> Result<()> {
+    let settings = [
+        "group.streams.session.timeout.ms=10000",
+        "group.streams.heartbeat.interval.ms=1000",
+        "group.streams.num.standby.replicas=1",
+    ];
+    let mut cluster = start_cluster(&["orders", "customers", "customer-totals"], &settings)?;
+    let (bootstrap, state) = (cluster.bootstrap(), tempfile::tempdir()?);
     produce(&bootstrap, "customers", (0..CUSTOMERS).map(|it| format!("c{it}:shop-{it}")))?;
-    command.args(["OrderTotals", &bootstrap]).arg(state.path());
-    let mut worker = Worker::start(command)?;
+    let start = |name: &str| {
+        let mut command = java("examples/streams")?;
+        command.args(["OrderTotals", &bootstrap]).arg(state.path().join(name)).arg(protocol);
+        Worker::start(command)
+    };
+    let mut worker = start("first")?;
+    // A second instance gives the brokers tasks to move and standbys to place.
+    let second = (protocol == "streams").then(|| start("second")).transpose()?;
     let output = || consume(&bootstrap, "customer-totals");
     worker.run_with_kills(&mut cluster, |round| feed(&bootstrap, "orders", round), output)?;
     worker.expect(&totals("shop-"), || {
         let updates = output()?;
         let latest: BTreeMap<_, _> = updates.iter().map(|it| (it.split(',').next(), it)).collect();
         Ok(latest.into_values().cloned().collect())
-    })
+    })?;
+    second.map_or(Ok(()), |second| streams_tool(&bootstrap, [worker, second]))
+}
+
+/// Runs `kafka-streams-groups` against the live group, and then against the empty one.
+fn streams_tool(bootstrap: &str, mut workers: [Worker; 2]) -> Result<()> {
+    let kafka = Kafka::find()?.context("the tool needs Java and Maven")?;
+    let expect = |words: &str, expected| {
+        kafka.expect_output(
+            "org.apache.kafka.tools.streams.StreamsGroupCommand",
+            bootstrap,
+            words,
+            expected,
+        )
+    };
+    workers[1].wait_for("the group is stable", || {
+        expect("--describe --group order-totals --state", "Stable 2")
+    })?;
+    expect("--describe --group order-totals --members", "STANDBY")?;
+    expect("--describe --group order-totals --offsets", "order-totals orders 0 0")?;
+    drop(workers);
+    until_each(5 * POLL, "the group is empty", LIMIT, || {
+        Ok(expect("--list --state", "order-totals Empty").ok())
+    })?;
+    expect(
+        "--reset-offsets --group order-totals --input-topic orders --to-offset 3 --execute",
+        "order-totals orders 0 3",
+    )?;
+    expect("--delete --group order-totals --delete-all-internal-topics", "was successful")
 }
 
 pub(crate) fn flink() -> Result<()> {

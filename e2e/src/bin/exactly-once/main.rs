@@ -31,6 +31,7 @@ struct Args {
 enum Scenario {
     Transfers,
     Streams,
+    StreamsProtocol,
     Debezium,
     Flink,
     Spark,
@@ -47,7 +48,8 @@ fn main() -> Result<()> {
     for scenario in scenarios {
         let result = match scenario {
             Scenario::Transfers => transfers::run(Duration::from_secs(args.seconds)),
-            Scenario::Streams => engines::streams(),
+            Scenario::Streams => engines::streams("classic"),
+            Scenario::StreamsProtocol => engines::streams("streams"),
             Scenario::Debezium => debezium::run(),
             Scenario::Flink => engines::flink(),
             Scenario::Spark => engines::spark(),

@@ -1,0 +1,80 @@
+//! The properties of the workload for consumer and streams groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{Check, Verdict};
+use crate::history::{Event, History};
+
+/// A group with classic and KIP-848 members, and a streams group.
+pub const GROUPS: [&str; 2] = ["mixed", "streams"];
+/// Each worker has at most one member in each group.
+pub const WORKERS: usize = 3;
+/// The partitions of the input topic after it has grown.
+pub const PARTITIONS: i32 = 8;
+
+/// The partitions that a worker processes. It replaces the worker's previous report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holding {
+    /// The group.
+    pub group: &'static str,
+    /// The worker.
+    pub worker: usize,
+    /// Its partitions or active tasks.
+    pub partitions: BTreeSet<i32>,
+    /// The virtual time of the report.
+    pub at: Duration,
+    /// The earliest time at which its session can expire. From then on it claims nothing.
+    pub until: Duration,
+}
+
+/// All properties.
+pub const ALL: [Check; 2] = [
+    Check { name: "one_owner_per_partition", judge: one_owner_per_partition },
+    Check { name: "groups_converge", judge: groups_converge },
+];
+
+fn holdings(history: &History) -> impl Iterator<Item = &Holding> {
+    history.events().filter_map(|(_, event)| match event {
+        Event::Holds(holding) => Some(holding),
+        _ => None,
+    })
+}
+
+/// Two members with live sessions never own the same partition.
+fn one_owner_per_partition(history: &History) -> Verdict {
+    let (mut verdict, mut latest) = (Verdict::default(), BTreeMap::new());
+    for new in holdings(history) {
+        latest.insert((new.group, new.worker), new);
+        let others = latest.values().filter(|it| it.group == new.group && it.worker != new.worker);
+        for other in others.filter(|it| new.at < it.until.min(new.until)) {
+            verdict.judge(other.partitions.is_disjoint(&new.partitions), || {
+                format!("{new:?} overlaps {other:?}")
+            });
+        }
+    }
+    verdict
+}
+
+/// Checks that at `now` all workers are members, and share all partitions evenly.
+pub fn convergence(history: &History, now: Duration) -> Verdict {
+    let mut verdict = Verdict::default();
+    for group in GROUPS {
+        let latest: BTreeMap<_, _> =
+            holdings(history).filter(|it| it.group == group).map(|it| (it.worker, it)).collect();
+        let shares: Vec<_> =
+            latest.values().filter(|it| now < it.until).map(|it| &it.partitions).collect();
+        let is_complete = (0..PARTITIONS).all(|index| shares.iter().any(|it| it.contains(&index)));
+        let is_even = shares.iter().all(|it| it.len() <= (PARTITIONS as usize).div_ceil(WORKERS));
+        verdict.judge(is_complete && is_even, || format!("{group} ended with {shares:?}"));
+    }
+    verdict
+}
+
+fn groups_converge(history: &History) -> Verdict {
+    let end = history.events().find_map(|(_, event)| match event {
+        Event::GroupsEnd(at) => Some(*at),
+        _ => None,
+    });
+    end.map(|at| convergence(history, at)).unwrap_or_default()
+}

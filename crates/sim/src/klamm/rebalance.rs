@@ -1,0 +1,342 @@
+//! The group workload. Members join, revoke slowly, leave and vanish while their topic grows.
+//!
+//! Each new member of the mixed group picks a protocol, so that the group converts in both directions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{Admin, Cluster};
+use wire::consumer_group_heartbeat::request::TopicPartitions;
+use wire::embedded::consumer_protocol_assignment::TopicPartition;
+use wire::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use wire::join_group::request::JoinGroupRequestProtocol;
+use wire::streams_group_heartbeat::request::{Subtopology, TaskIds, Topology};
+use wire::sync_group::request::SyncGroupRequestAssignment;
+use wire::{ErrorCode, Message, Request, Str, Uuid};
+use world::World;
+use world::simulated::Simulation;
+
+use super::{PAUSE, Stage, draw, draw_millis};
+use crate::checks::groups::{GROUPS, Holding, PARTITIONS, WORKERS, convergence};
+use crate::history::Event;
+use crate::storm::SharedHistory;
+
+const TOPIC: &str = "events";
+const SESSION_MS: i32 = 6000;
+const SESSION: Duration = Duration::from_millis(SESSION_MS as u64);
+/// Longer than a run, so that only a session timeout can take partitions from a member.
+const REBALANCE_TIMEOUT_MS: i32 = 3_600_000;
+/// The time that groups get to converge, after the faults have healed and the brokers have settled.
+const CONVERGE_SECONDS: u32 = 40;
+
+pub(super) const SETTINGS: &[(&str, &str)] = &[
+    ("offsets.topic.num.partitions", "1"),
+    ("group.consumer.session.timeout.ms", "6000"),
+    ("group.streams.session.timeout.ms", "6000"),
+    ("group.streams.initial.rebalance.delay.ms", "500"),
+];
+
+pub(super) fn start(simulation: &Simulation, stage: &Rc<Stage>) {
+    simulation
+        .start(simulation.add_host("admin"), |world| Box::pin(grow_topic(world, Rc::clone(stage))));
+    for group in GROUPS {
+        for index in 0..WORKERS {
+            simulation.start(simulation.add_host(&format!("{group}-{index}")), |world| {
+                let cluster = stage.cluster(&world, Duration::ZERO);
+                let (simulation, stage) = (simulation.clone(), Rc::clone(stage));
+                Box::pin(Worker { world, simulation, stage, cluster, group, index }.run())
+            });
+        }
+    }
+}
+
+pub(super) async fn finish(simulation: Simulation, history: SharedHistory) {
+    for _ in 0..CONVERGE_SECONDS {
+        if convergence(&history.borrow(), simulation.elapsed()).broken.is_empty() {
+            break;
+        }
+        simulation.sleep(Duration::from_secs(1)).await;
+    }
+    history.borrow_mut().record(Event::GroupsEnd(simulation.elapsed()));
+}
+
+async fn grow_topic(world: World, stage: Rc<Stage>) {
+    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
+    let topic = stage.topic(TOPIC, PARTITIONS - 3);
+    while admin
+        .create_topic(&topic, false)
+        .await
+        .is_err_and(|it| it.code() != Some(ErrorCode::TopicAlreadyExists))
+    {
+        world.clock.sleep(5 * PAUSE).await;
+    }
+    world.clock.sleep(draw_millis(&world, "growth", 30_000)).await;
+    while admin
+        .create_partitions(TOPIC, PARTITIONS, false)
+        .await
+        .is_err_and(|it| it.code() != Some(ErrorCode::InvalidPartitions))
+    {
+        world.clock.sleep(5 * PAUSE).await;
+    }
+}
+
+struct Worker {
+    world: World,
+    simulation: Simulation,
+    stage: Rc<Stage>,
+    cluster: Cluster,
+    group: &'static str,
+    index: usize,
+}
+
+#[derive(Default)]
+struct Member {
+    id: Str,
+    instance_id: Option<Str>,
+    epoch: i32,
+    topic_id: Uuid,
+    owned: BTreeSet<i32>,
+    /// The last assignment. Owned partitions that it lacks are being revoked.
+    assigned: BTreeSet<i32>,
+    /// What the last successful heartbeat reported as owned. `None` forces a full heartbeat, or a classic join.
+    reported: Option<BTreeSet<i32>>,
+    /// The partition count that it has assigned as the leader of a classic group.
+    led_partitions: Option<i32>,
+}
+
+type Outcome<T = ()> = Result<T, ErrorCode>;
+
+fn check(code: i16) -> Outcome {
+    if code == 0 { Ok(()) } else { Err(ErrorCode::from_number(code).expect("a known code")) }
+}
+
+fn embedded(message: &impl Message) -> Bytes {
+    [&[0, 0][..], &message.to_bytes(0).expect("it is small")].concat().into()
+}
+
+impl Worker {
+    async fn run(self) {
+        for life in 0u32.. {
+            self.live(life).await;
+            self.world.clock.sleep(draw_millis(&self.world, "absence", 2000)).await;
+        }
+    }
+
+    fn chance(&self, concern: &'static str, one_in: u64) -> bool {
+        draw(&self.world, concern, one_in) == 0
+    }
+
+    fn report(&self, partitions: &BTreeSet<i32>, until: Duration) {
+        let (partitions, at) = (partitions.clone(), self.simulation.elapsed());
+        self.stage.record(Event::Holds(Holding {
+            group: self.group,
+            worker: self.index,
+            partitions,
+            at,
+            until,
+        }));
+    }
+
+    async fn ask<R: Request>(&self, request: &R) -> Outcome<R::Response> {
+        let response =
+            self.cluster.ask_coordinator(self.group, request, SESSION + SESSION / 4).await;
+        response.map_err(|_| ErrorCode::NetworkException)
+    }
+
+    /// Runs one member. After the last fault it stays, unless it is fenced.
+    async fn live(&self, life: u32) {
+        let is_classic = self.group == GROUPS[0] && self.chance("protocol", 2);
+        let mut member = Member::default();
+        if !is_classic {
+            member.id = format!("{}-{life}", self.index).into();
+            member.instance_id = self.chance("static", 3).then(|| self.index.to_string().into());
+        }
+        let end = self.simulation.elapsed() + draw_millis(&self.world, "life", 25_000);
+        let is_healed =
+            || self.stage.history.borrow().events().any(|(_, it)| matches!(it, Event::Healed));
+        while self.simulation.elapsed() < end || is_healed() {
+            let until = self.simulation.elapsed() + SESSION;
+            let result = if is_classic {
+                self.classic(&mut member).await
+            } else {
+                self.heartbeat(&mut member).await
+            };
+            match result {
+                Ok(()) => {
+                    if self.chance("revoke", 2) {
+                        member.owned.clear();
+                    }
+                    member.owned.extend(&member.assigned);
+                    self.report(&member.owned, until);
+                }
+                Err(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired) => {
+                    member.reported = None
+                }
+                Err(code) if code.is_retriable() => {
+                    member.reported.take_if(|_| !is_classic);
+                    self.cluster.forget();
+                }
+                Err(_) => break,
+            }
+            self.world.clock.sleep(PAUSE + draw_millis(&self.world, "heartbeat", 700)).await;
+        }
+        self.report(&BTreeSet::new(), Duration::ZERO);
+        // The others leave by their session timeout, as does a member whose request fails.
+        if !is_classic && !self.chance("vanish", 4) {
+            member.epoch = if member.instance_id.is_some() { -2 } else { -1 };
+            let _ = self.heartbeat(&mut member).await;
+        }
+    }
+
+    async fn heartbeat(&self, member: &mut Member) -> Outcome {
+        let is_full = member.reported.is_none();
+        let owned = (member.reported.as_ref() != Some(&member.owned))
+            .then(|| Vec::from_iter(member.owned.clone()));
+        let (group_id, member_id, instance_id) =
+            (self.group.into(), member.id.clone(), member.instance_id.clone());
+        let (member_epoch, rebalance_timeout_ms) =
+            (member.epoch, if is_full { REBALANCE_TIMEOUT_MS } else { -1 });
+        if self.group == GROUPS[0] {
+            let request = wire::ConsumerGroupHeartbeatRequest {
+                group_id,
+                member_id,
+                instance_id,
+                member_epoch,
+                rebalance_timeout_ms,
+                subscribed_topic_names: (is_full && self.index > 0).then(|| vec![TOPIC.into()]),
+                subscribed_topic_regex: (is_full && self.index == 0).then(|| "ev.*".into()),
+                server_assignor: (is_full && self.index == 1).then(|| "range".into()),
+                topic_partitions: owned.map(|partitions| {
+                    vec![TopicPartitions {
+                        topic_id: member.topic_id,
+                        partitions,
+                        ..Default::default()
+                    }]
+                }),
+                ..Default::default()
+            };
+            let response = self.ask(&request).await?;
+            check(response.error_code)?;
+            member.epoch = response.member_epoch;
+            if let Some(topics) = response.assignment.map(|it| it.topic_partitions) {
+                member.topic_id = topics.first().map_or(member.topic_id, |it| it.topic_id);
+                member.assigned = topics.into_iter().flat_map(|it| it.partitions).collect();
+            }
+        } else {
+            let subtopologies =
+                vec![Subtopology { source_topics: vec![TOPIC.into()], ..Default::default() }];
+            let request = wire::StreamsGroupHeartbeatRequest {
+                group_id,
+                member_id,
+                instance_id,
+                member_epoch,
+                rebalance_timeout_ms,
+                process_id: Some(self.index.to_string().into()),
+                topology: (member_epoch == 0)
+                    .then(|| Topology { subtopologies, ..Default::default() }),
+                standby_tasks: owned.is_some().then(Vec::new),
+                warmup_tasks: owned.is_some().then(Vec::new),
+                active_tasks: owned
+                    .map(|partitions| vec![TaskIds { partitions, ..Default::default() }]),
+                ..Default::default()
+            };
+            let response = self.ask(&request).await?;
+            check(response.error_code)?;
+            member.epoch = response.member_epoch;
+            if let Some(tasks) = response.active_tasks {
+                member.assigned = tasks.into_iter().flat_map(|it| it.partitions).collect();
+            }
+        }
+        member.reported = Some(member.owned.clone());
+        Ok(())
+    }
+
+    async fn partition_count(&self) -> Outcome<i32> {
+        let metadata = self.cluster.metadata(Some(&[TOPIC.to_owned()])).await;
+        let topics = metadata.map_err(|_| ErrorCode::NetworkException)?.topics;
+        Ok(topics.get(TOPIC).map_or(0, |it| it.partitions.len() as i32))
+    }
+
+    /// One step of an eager classic member.
+    async fn classic(&self, member: &mut Member) -> Outcome {
+        if member.reported.is_none() {
+            member.owned.clear();
+            self.report(&member.owned, Duration::ZERO);
+            return self.join(member).await;
+        }
+        if let Some(count) = member.led_partitions.filter(|it| *it < PARTITIONS)
+            && self.partition_count().await? > count
+        {
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        let request = wire::HeartbeatRequest {
+            group_id: self.group.into(),
+            member_id: member.id.clone(),
+            generation_id: member.epoch,
+            ..Default::default()
+        };
+        check(self.ask(&request).await?.error_code)
+    }
+
+    async fn join(&self, member: &mut Member) -> Outcome {
+        let metadata = embedded(&ConsumerProtocolSubscription {
+            topics: vec![TOPIC.into()],
+            ..Default::default()
+        });
+        let request = wire::JoinGroupRequest {
+            group_id: self.group.into(),
+            member_id: member.id.clone(),
+            session_timeout_ms: SESSION_MS,
+            rebalance_timeout_ms: SESSION_MS,
+            protocol_type: "consumer".into(),
+            protocols: vec![JoinGroupRequestProtocol {
+                name: "range".into(),
+                metadata,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let joined = self.ask(&request).await?;
+        if !joined.member_id.is_empty() {
+            member.id = joined.member_id;
+        }
+        check(joined.error_code)?;
+        member.epoch = joined.generation_id;
+        member.led_partitions =
+            if joined.members.is_empty() { None } else { Some(self.partition_count().await?) };
+        let mut shares: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
+        for (index, owner) in
+            (0..member.led_partitions.unwrap_or(0)).zip(joined.members.iter().cycle())
+        {
+            shares.entry(owner.member_id.clone()).or_default().push(index);
+        }
+        let assignments = shares.into_iter().map(|(member_id, partitions)| {
+            let assigned_partitions =
+                vec![TopicPartition { topic: TOPIC.into(), partitions, ..Default::default() }];
+            let assignment =
+                embedded(&ConsumerProtocolAssignment { assigned_partitions, ..Default::default() });
+            SyncGroupRequestAssignment { member_id, assignment, ..Default::default() }
+        });
+        let request = wire::SyncGroupRequest {
+            group_id: self.group.into(),
+            member_id: member.id.clone(),
+            generation_id: member.epoch,
+            assignments: assignments.collect(),
+            ..Default::default()
+        };
+        let synced = self.ask(&request).await?;
+        check(synced.error_code)?;
+        member.assigned.clear();
+        if !synced.assignment.is_empty() {
+            let own = ConsumerProtocolAssignment::decode_exact(synced.assignment.slice(2..), 0)
+                .expect("a valid assignment");
+            member
+                .assigned
+                .extend(own.assigned_partitions.into_iter().flat_map(|it| it.partitions));
+        }
+        member.reported = Some(BTreeSet::new());
+        Ok(())
+    }
+}

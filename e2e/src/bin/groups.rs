@@ -1,0 +1,192 @@
+//! `cargo xtask groups`: real clients and Kafka's tools with the consumer group protocol (KIP-848).
+
+#![allow(
+    clippy::print_stdout,
+    clippy::disallowed_methods,
+    reason = "real processes run in real time, beside real files"
+)]
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use e2e::cluster::Cluster;
+use e2e::event::Event;
+use e2e::kafka::Kafka;
+use e2e::library::{Library, Program, Timeouts};
+use e2e::process::{Process, until_each};
+use e2e::reaper::Reaper;
+use e2e::server::{Server, Wanted};
+use e2e::story;
+
+const LIBRARIES: [Library; 3] = [Library::FranzGo, Library::Python, Library::Java];
+const TIMEOUTS: Timeouts = Timeouts { session_ms: 30_000, heartbeat_ms: 500 };
+const GROUP: &str = "shop";
+const TOPIC: &str = "orders";
+const PARTITIONS: i32 = 6;
+
+/// Run the order story with the consumer protocol, and convert a live group to it and back.
+#[derive(Parser)]
+#[command(name = "cargo xtask groups")]
+struct Args {
+    /// Scenarios to run. Defaults to all.
+    #[arg(value_parser = ["franz-go", "python", "java", "conversion"])]
+    scenarios: Vec<String>,
+}
+
+fn main() -> Result<()> {
+    let args = Args::parse();
+    let is_wanted =
+        |name: &str| args.scenarios.is_empty() || args.scenarios.iter().any(|it| it == name);
+    for library in LIBRARIES.into_iter().filter(|it| is_wanted(it.name())) {
+        order_story(library)?;
+        println!("{}: passed", library.name());
+    }
+    if is_wanted("conversion") {
+        conversion()?;
+        println!("conversion: passed");
+    }
+    Ok(())
+}
+
+fn program(library: Library, protocol: &str) -> Result<Program> {
+    library.build()?.within(&["env".into(), format!("GROUP_PROTOCOL={protocol}").into()])
+}
+
+/// The story on three brokers that are killed in turn. It also kills a member.
+fn order_story(library: Library) -> Result<()> {
+    let program = program(library, "consumer")?;
+    let server = Server::launch(&Wanted {
+        topics: story::TOPICS,
+        groups: story::GROUPS,
+        brokers: 3,
+        store: None,
+    })?;
+    let reaper = Reaper::begin(server.hand()?, 3, Duration::from_secs(2));
+    let failures = story::tell_at(&server, program, 3, Some(reaper))?;
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    // franz-go would silently fall back to the classic protocol.
+    let listed = server.klamm(&["group", "list"])?;
+    ensure!(listed.contains("consumer") && !listed.contains("classic"), "{listed}");
+    Ok(())
+}
+
+/// A group whose members are replaced while it runs.
+struct LiveGroup {
+    cluster: Cluster,
+    members: Vec<Process>,
+    /// The partition and offset of every record that any member has read.
+    read: Vec<(i32, i64)>,
+    written: usize,
+}
+
+impl LiveGroup {
+    fn start(&self, library: Library, protocol: &str) -> Result<Process> {
+        program(library, protocol)?.consume(&self.cluster.bootstrap(), TOPIC, GROUP, TIMEOUTS)
+    }
+
+    fn collect(&mut self) {
+        for heard in self.members.iter().flat_map(Process::take) {
+            if let Event::Record(it) = heard.event {
+                self.read.push((it.partition, it.offset));
+            }
+        }
+    }
+
+    /// Writes records until the group is stable with this type, then waits until all of them are read.
+    fn settle(&mut self, kind: &str) -> Result<()> {
+        let mut is_stable = false;
+        let settled = until_each(
+            Duration::from_millis(500),
+            "the group is stable",
+            Duration::from_secs(120),
+            || {
+                if !is_stable {
+                    self.cluster.write_to_each(TOPIC, 5)?;
+                    self.written += 5 * PARTITIONS as usize;
+                    let listed: serde_json::Value =
+                        serde_json::from_str(&self.cluster.does("group list -o json")?)?;
+                    let it = &listed[0];
+                    is_stable = it["type"] == kind
+                        && it["state"] == "Stable"
+                        && it["members"] == self.members.len();
+                }
+                self.collect();
+                Ok((is_stable && BTreeSet::from_iter(&self.read).len() == self.written)
+                    .then_some(()))
+            },
+        );
+        settled.with_context(|| self.members.iter().map(Process::notes).collect::<String>())
+    }
+}
+
+/// Restarts the members one by one with the new protocol and then with the old one, while records arrive.
+fn conversion() -> Result<()> {
+    let cluster = Cluster::start(
+        3,
+        &["group.consumer.heartbeat.interval.ms=500", "offsets.topic.num.partitions=3"],
+    )?;
+    cluster.create_topic(TOPIC, PARTITIONS)?;
+    cluster.settle(TOPIC)?;
+    let mut group = LiveGroup { cluster, members: Vec::new(), read: Vec::new(), written: 0 };
+    // Java shares `range` with librdkafka, and `cooperative-sticky` with franz-go.
+    for libraries in [[Library::Python, Library::Java], [Library::Java, Library::FranzGo]] {
+        group.members =
+            libraries.iter().map(|it| group.start(*it, "classic")).collect::<Result<_>>()?;
+        group.settle("classic")?;
+        for (index, protocol, kind) in [
+            (0, "consumer", "consumer"),
+            (1, "consumer", "consumer"),
+            (0, "classic", "consumer"),
+            (1, "classic", "classic"),
+        ] {
+            group.members[index].stop()?;
+            group.collect();
+            group.members[index] = group.start(libraries[index], protocol)?;
+            group.settle(kind)?;
+            println!(
+                "{} uses {protocol}: a {kind} group, {} records written, {} read",
+                libraries[index].name(),
+                group.written,
+                group.read.len()
+            );
+        }
+        group.members.iter_mut().try_for_each(|it| it.stop().map(drop))?;
+        group.collect();
+    }
+    group.members = vec![group.start(Library::FranzGo, "consumer")?];
+    group.settle("consumer")?;
+    kafka_tools(&mut group)
+}
+
+fn kafka_tools(group: &mut LiveGroup) -> Result<()> {
+    const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
+    const CONFIGS: &str = "kafka.admin.ConfigCommand";
+    let (kafka, bootstrap) =
+        (Kafka::find()?.context("the tools need Java and Maven")?, group.cluster.bootstrap());
+    let expect = |class, words, expected| kafka.expect_output(class, &bootstrap, words, expected);
+    expect("org.apache.kafka.tools.GroupsCommand", "--list", "shop Consumer consumer")?;
+    expect(GROUPS, "--describe --group shop --state", "uniform Stable 1")?;
+    expect(GROUPS, "--describe --group shop --members --verbose", "orders:0,1,2,3,4,5")?;
+    expect(
+        CONFIGS,
+        "--alter --group shop --add-config consumer.session.timeout.ms=50000",
+        "Completed",
+    )?;
+    expect(CONFIGS, "--describe --group shop", "consumer.session.timeout.ms=50000")?;
+
+    // An online reset makes the running member read everything again.
+    group.read.clear();
+    group.cluster.does("group reset shop --to beginning --fence")?;
+    group.settle("consumer")?;
+
+    group.members[0].stop()?;
+    expect(
+        GROUPS,
+        "--reset-offsets --group shop --all-topics --to-offset 3 --execute",
+        "shop orders 5 3",
+    )?;
+    expect(GROUPS, "--describe --group shop", "shop orders 5 3")?;
+    expect(GROUPS, "--delete --group shop", "was successful")
+}
