@@ -1,10 +1,12 @@
 //! Options that several subcommands share.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
+use crate::failure::Failure;
 use crate::security::SecurityArgs;
 
 /// How the brokers are reached.
@@ -97,4 +99,24 @@ pub(crate) struct Wait {
 /// Reads `5s`, `200ms`, `1m`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     crds::Span(text.to_owned()).duration().map_err(|error| error.to_string())
+}
+
+/// Combines `--config` and `--unset` into one request.
+pub(crate) fn config_changes(
+    set: impl IntoIterator<Item = (String, String)>,
+    unset: &[String],
+) -> Result<BTreeMap<String, Option<String>>, Failure> {
+    let mut changes: BTreeMap<_, _> =
+        set.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    for key in unset {
+        if changes.insert(key.clone(), None).is_some() {
+            return Err(Failure::usage(format!("{key} is both set and unset")));
+        }
+    }
+    if changes.is_empty() {
+        return Err(
+            Failure::usage("nothing to change").hint("use --config KEY=VALUE or --unset KEY")
+        );
+    }
+    Ok(changes)
 }

@@ -1,6 +1,6 @@
 //! The ConsumerGroup: a window onto a group, and a journal of offset resets.
 //!
-//! It never invents a group: the group's members make it. Deleting the resource leaves the group alone
+//! It creates a group only for `spec.queue`. Deleting the resource leaves the group alone
 //! unless it says otherwise.
 
 use kube::{CustomResource, ResourceExt};
@@ -26,7 +26,7 @@ use crate::rules;
     category = "klamm",
     status = "ConsumerGroupStatus",
     derive = "PartialEq",
-    doc = "Reports the state and lag of a consumer group, and resets its offsets.",
+    doc = "Reports the state and lag of a group, resets its offsets, and declares a queue.",
     selectable = ".spec.clusterRef.name",
     printcolumn = r#"{"name":"Cluster","type":"string","jsonPath":".spec.clusterRef.name"}"#,
     printcolumn = r#"{"name":"State","type":"string","jsonPath":".status.state"}"#,
@@ -37,7 +37,8 @@ use crate::rules;
     printcolumn = r#"{"name":"Reset","type":"string","jsonPath":".status.lastReset.phase"}"#,
     printcolumn = r#"{"name":"Ready","type":"string","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#,
-    printcolumn = r#"{"name":"Group","type":"string","jsonPath":".spec.groupId","priority":1}"#
+    printcolumn = r#"{"name":"Group","type":"string","jsonPath":".spec.groupId","priority":1}"#,
+    printcolumn = r#"{"name":"Type","type":"string","jsonPath":".status.type","priority":1}"#
 )]
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = rules::consumer_group_spec)]
@@ -48,6 +49,10 @@ pub struct ConsumerGroupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub group_id: Option<String>,
+    /// Declares the group as a queue (a share group), and creates it. Omitted fields use the brokers'
+    /// defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Queue>,
     /// Resets the group's committed offsets, once per token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset: Option<Reset>,
@@ -61,6 +66,28 @@ pub struct ConsumerGroupSpec {
     /// If true, the operator makes no changes but still updates the status.
     #[serde(default)]
     pub paused: bool,
+}
+
+/// The delivery settings of a queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Queue {
+    /// How long a worker may hold a record before it is redelivered, for example `45s`. By default,
+    /// brokers allow `15s` to `1m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_duration: Option<Span>,
+    /// The maximum number of delivery attempts for a record. By default, brokers allow up to 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 2, max = 25))]
+    pub delivery_limit: Option<i32>,
+    /// The topic that receives copies of rejected and undeliverable records. Its name must start with
+    /// `dlq.` by default, and it needs the setting `errors.deadletterqueue.group.enable: "true"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9._-]+$"))]
+    pub dead_letter_topic: Option<String>,
+    /// Where the queue starts in a partition that it has not read yet. Defaults to `Latest`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_from: Option<Position>,
 }
 
 /// Moves the group's committed offsets, once per token.
@@ -213,9 +240,16 @@ pub struct ConsumerGroupStatus {
     pub observed_generation: Option<i64>,
     /// `Empty`: no members. `PreparingRebalance`: members are joining. `CompletingRebalance`:
     /// partitions are being assigned. `Stable`: members have their assignments. `Dead`: being
-    /// deleted. `NotFound`: the group does not exist.
+    /// deleted. `NotFound`: the group does not exist. `Assigning`, `Reconciling`: an incremental
+    /// rebalance is in progress. `NotReady`: the topics of a streams group are missing or mismatched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<GroupState>,
+    /// The type of the group. A queue has the type `Share`.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub type_: Option<GroupType>,
+    /// The queue settings that were last applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Queue>,
     /// Protocol type of the group, for example `consumer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
@@ -259,6 +293,26 @@ pub enum GroupState {
     Dead,
     /// No such group.
     NotFound,
+    /// A new assignment is pending.
+    Assigning,
+    /// Members are moving to their new assignments.
+    Reconciling,
+    /// A streams group waits for its topics.
+    NotReady,
+}
+
+/// The group's protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum GroupType {
+    /// JoinGroup and SyncGroup, or only offsets.
+    #[default]
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+    /// KIP-1071.
+    Streams,
 }
 
 /// How far the group is behind.
@@ -404,6 +458,8 @@ reasons! {
         Critical: "The lag reached `lag.critical`.",
         NoProgress: "The group has lag, but its committed offsets are not advancing.",
         NotEmpty: "The group cannot be deleted while it has members.",
+        GroupTypeConflict: "`spec.queue` is set, but the group is not a share group.",
+        DeadLetterTopicNotReady: "The dead-letter topic does not exist or does not accept dead letters.",
         InvalidSpec: "The spec is invalid.",
         StepFailed: "A request to the brokers failed and will be retried.",
         Paused: "Reconciliation is paused.",

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::model::{Fault, ModelGroup, ModelTopic, Place, at, ready, run, settle};
 use crds::ConsumerGroupStatus;
-use crds::consumer_group::{GroupState, ResetPhase};
+use crds::consumer_group::{GroupState, GroupType, ResetPhase};
 use operator::Reconciler;
 use operator::kafka::Partition;
 
@@ -300,4 +300,38 @@ fn a_reset_that_a_member_overwrites_later_is_told() {
     settle(&place, now);
     assert_eq!(phase(&place), Some(ResetPhase::Overwritten));
     assert_eq!(resets(&place), 1);
+}
+
+#[test]
+fn a_queue_is_created_before_its_reset_and_its_settings_go_with_it() {
+    let reset = "reset: {token: a, to: {offset: 20}, topics: [{name: orders}]}";
+    for is_deleted in [false, true] {
+        let place = place(
+            &format!("queue: {{lockDuration: 45s}}, deletionPolicy: DeleteGroup, {reset}"),
+            0,
+        );
+        let settings = || place.model.state.borrow().group_configs["inventory"].clone();
+        let now = settle(&place, 0);
+        assert_eq!(
+            (ready(&status(&place).conditions), resets(&place)),
+            ("False GroupTypeConflict".into(), 0)
+        );
+
+        place.model.state.borrow_mut().groups.clear();
+        let now = settle(&place, now);
+        assert_eq!(
+            (status(&place).type_, committed(&place), resets(&place)),
+            (Some(GroupType::Share), vec![20, 20], 1)
+        );
+        assert_eq!(status(&place).lag.map(|it| it.total), Some(2));
+        assert_eq!(settings()["share.record.lock.duration.ms"], "45000");
+
+        if is_deleted {
+            place.delete("inventory");
+        } else {
+            place.apply(&group(reset));
+        }
+        settle(&place, now);
+        assert!(settings().is_empty());
+    }
 }

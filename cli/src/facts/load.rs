@@ -153,14 +153,16 @@ async fn add_groups(admin: &Admin, groups_max: usize, facts: &mut Facts) {
 
 async fn group(admin: &Admin, id: &str) -> Result<Option<GroupFacts>, Error> {
     let Some(described) = admin.describe_group(id).await? else { return Ok(None) };
-    let committed = admin.fetch_offsets(id).await?;
+    let committed = admin.group_offsets(id, described.kind).await?;
     let offsets = committed.into_iter().map(|(of, committed)| OffsetFacts {
         topic: of.topic,
         partition: of.partition,
-        committed: committed.offset,
+        committed: committed.start,
+        queue_lag: committed.lag,
         ..OffsetFacts::default()
     });
     Ok(Some(GroupFacts {
+        kind: described.kind.name().to_owned(),
         state: described.state,
         coordinator: described.coordinator,
         members: described.members.into_iter().map(member).collect(),

@@ -176,6 +176,9 @@ pub(crate) struct PartitionFacts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct GroupFacts {
+    /// `classic`, `consumer`, `share` or `streams`.
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
     /// What it is doing, as Kafka names it.
     pub(crate) state: String,
     /// The broker that coordinates it.
@@ -210,6 +213,8 @@ pub(crate) struct OffsetFacts {
     pub(crate) partition: i32,
     /// Where the group goes on.
     pub(crate) committed: i64,
+    /// The lag that a share group reports. It excludes records that were completed out of order.
+    pub(crate) queue_lag: Option<i64>,
     /// By how much that has moved while it was watched.
     pub(crate) moved: Option<i64>,
     /// How old the first record is that it has not read; nothing if it has read all, or nobody tells.
@@ -300,7 +305,8 @@ impl Facts {
     /// How many records a group has yet to read in a partition. Of one that is gone there is nothing to read.
     pub(crate) fn lag(&self, of: &OffsetFacts) -> i64 {
         let end = self.partition(&of.topic, of.partition).and_then(|it| it.end);
-        end.filter(|_| !of.has_only_markers).map_or(0, |end| (end - of.committed).max(0))
+        end.filter(|_| !of.has_only_markers)
+            .map_or(0, |end| of.queue_lag.unwrap_or(end - of.committed).max(0))
     }
 
     /// So many records in a second, if they were counted while it was watched.

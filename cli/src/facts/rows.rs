@@ -53,6 +53,8 @@ pub(crate) struct TopicRow {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupRow {
     pub(crate) name: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
     pub(crate) state: String,
     pub(crate) members: usize,
     pub(crate) records_out_per_second: Option<f64>,
@@ -176,6 +178,7 @@ pub(crate) fn groups(facts: &Facts) -> Vec<GroupRow> {
         group.offsets.iter().for_each(|offset| add(&mut read, offset.moved));
         GroupRow {
             name: name.clone(),
+            kind: group.kind.clone(),
             state: group.state.clone(),
             members: group.members.len(),
             records_out_per_second: facts.per_second(read),

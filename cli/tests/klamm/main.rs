@@ -3,6 +3,7 @@
 mod broker;
 mod cluster;
 mod commands;
+mod groups;
 mod import;
 mod input;
 mod metrics;

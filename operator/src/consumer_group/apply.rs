@@ -46,6 +46,22 @@ async fn perform(
         return Err(Failure::Retry(Refused { reason: GroupReason::ClusterNotReady, message }));
     };
     match step {
+        Step::Configure(changes) => {
+            let cluster = cluster_key(&group.spec.cluster_ref, &group.metadata);
+            // A group that outlives its Cluster keeps its settings too.
+            if group.metadata.deletion_timestamp.is_some()
+                && !platform.stays(&cluster).await.map_err(|e| retry(e.to_string()))?
+            {
+                return Ok(());
+            }
+            admin
+                .alter_group_config(group.group_id(), changes.clone())
+                .await
+                .map_err(|e| failed(&e))
+        }
+        Step::CreateQueue => {
+            admin.create_queue(group.group_id()).await.map_err(|e| retry(e.to_string()))
+        }
         Step::Reset(reset) => {
             let done = admin.reset_group_offsets(reset.clone()).await.map_err(|e| failed(&e))?;
             outcome.reset = Some(done);
@@ -70,11 +86,11 @@ fn failed(error: &AdminError) -> Failure {
         AdminError::Refused { why, message } => match why {
             Refusal::GroupNotEmpty => Failure::GroupNotEmpty,
             Refusal::GroupNotFound | Refusal::UnknownTopic => Failure::Rejected(message.clone()),
+            Refusal::InvalidConfig => retry(GroupReason::InvalidSpec),
             Refusal::TopicExists
             | Refusal::InvalidTopic
             | Refusal::InvalidPartitions
             | Refusal::InvalidReplicas
-            | Refusal::InvalidConfig
             | Refusal::Forbidden
             | Refusal::QuorumLost
             | Refusal::NotNow

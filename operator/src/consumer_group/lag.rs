@@ -17,7 +17,8 @@ impl Position {
         if self.has_only_markers {
             return Some(0);
         }
-        self.committed.map(|committed| (self.end - committed.max(self.start)).max(0))
+        self.queue_lag
+            .or(self.committed.map(|committed| (self.end - committed.max(self.start)).max(0)))
     }
 }
 
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     fn at(start: i64, end: i64, committed: Option<i64>) -> Position {
-        Position { start, end, committed, has_only_markers: false }
+        Position { start, end, committed, has_only_markers: false, queue_lag: None }
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod apply;
 mod lag;
 mod observe;
 mod plan;
+mod queue;
 mod resolve;
 mod status;
 
@@ -31,6 +32,7 @@ pub use apply::apply;
 pub use lag::{Progress, lag_of};
 pub use observe::{behind_since, observe};
 pub use plan::plan;
+pub use queue::QueueSeen;
 pub use resolve::resolve;
 pub(crate) use status::LAG_HEALTHY;
 pub use status::{status, worth_writing};
@@ -49,6 +51,8 @@ pub struct Observed {
     pub reset: Option<ResetSeen>,
     /// A member has committed an old position again since the reset was done.
     pub is_overwritten: bool,
+    /// Set while the resource declares a queue, or has yet to remove its settings.
+    pub queue: Option<QueueSeen>,
 }
 
 impl Observed {
@@ -60,6 +64,7 @@ impl Observed {
             positions: BTreeMap::new(),
             reset: None,
             is_overwritten: false,
+            queue: None,
         }
     }
 }
@@ -75,6 +80,8 @@ pub struct Position {
     pub committed: Option<i64>,
     /// Whether only transaction markers follow the committed offset.
     pub has_only_markers: bool,
+    /// The lag that a share group reports. It excludes records that were completed out of order.
+    pub queue_lag: Option<i64>,
 }
 
 /// What an open reset needs to know.
@@ -124,6 +131,10 @@ pub type Moves = BTreeMap<Partition, (Option<i64>, i64)>;
 /// One step. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
+    /// Change the group's settings.
+    Configure(BTreeMap<String, Option<String>>),
+    /// Create an empty share group.
+    CreateQueue,
     /// Move committed offsets.
     Reset(GroupReset),
     /// Delete the group and its offsets.

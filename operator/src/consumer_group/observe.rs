@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::ConsumerGroup;
-use crds::consumer_group::{Reset, ResetPhase};
+use crds::consumer_group::{GroupType, Reset, ResetPhase};
 
 use super::plan::open_reset;
-use super::{Observed, Position, ResetSeen, remembered};
+use super::{Observed, Position, ResetSeen, queue, remembered};
 use crate::cluster::ClusterSeen;
 use crate::kafka::{Admin, AdminError, OffsetAt, Partition};
 use crate::now::{Now, millis};
@@ -32,11 +32,19 @@ pub async fn observe(
         positions: BTreeMap::new(),
         reset: None,
         is_overwritten: false,
+        queue: None,
     };
     let Some(admin) = admin else { return Ok(seen) };
     let id = group.group_id();
     seen.group = admin.describe_group(id.clone()).await?;
-    let committed = admin.committed_offsets(id).await?;
+    seen.queue = queue::observe(group, admin.as_ref()).await?;
+    let mut queued = BTreeMap::new();
+    let committed = if seen.group.as_ref().is_some_and(|it| it.kind == GroupType::Share) {
+        queued = admin.queue_offsets(id).await?;
+        queued.iter().map(|(at, it)| (at.clone(), it.start)).collect()
+    } else {
+        admin.committed_offsets(id).await?
+    };
     let open = open_reset(group);
     let names: BTreeSet<String> = committed
         .keys()
@@ -44,6 +52,9 @@ pub async fn observe(
         .chain(open.iter().flat_map(|reset| reset.topics.iter().map(|topic| topic.name.clone())))
         .collect();
     seen.positions = positions(admin.as_ref(), names, &committed).await?;
+    for (at, position) in &mut seen.positions {
+        position.queue_lag = queued.get(at).and_then(|it| it.lag);
+    }
     if let Some(reset) = open {
         seen.reset = Some(observe_reset(group, reset, &seen, admin.as_ref(), now).await?);
     } else if let Some(token) = watched_reset(group, now) {
@@ -87,7 +98,7 @@ async fn positions(
             let end = *ends.get(&partition)?;
             let committed = committed.get(&partition).copied();
             let has_only_markers = only_markers.contains(&partition);
-            Some((partition, Position { start, end, committed, has_only_markers }))
+            Some((partition, Position { start, end, committed, has_only_markers, queue_lag: None }))
         })
         .collect())
 }

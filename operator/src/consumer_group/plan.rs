@@ -4,7 +4,9 @@ use crds::ConsumerGroup;
 use crds::consumer_group::WhenActive;
 use crds::consumer_group::{GroupDeletionPolicy, GroupReason, GroupState, Reset, ResetPhase};
 
-use super::{Moves, Observed, Plan, Refused, ResetPlan, ResetSeen, Step, remembered, resolve};
+use super::{
+    Moves, Observed, Plan, Refused, ResetPlan, ResetSeen, Step, queue, remembered, resolve,
+};
 use crate::cluster::ClusterSeen;
 use crate::kafka::GroupReset;
 use crate::now::Now;
@@ -51,13 +53,17 @@ pub fn plan(group: &ConsumerGroup, seen: &Observed, now: Now) -> Plan {
         ClusterSeen::NotReady(why) => return refuse(GroupReason::ClusterNotReady, why.clone()),
         ClusterSeen::Ready { .. } => {}
     }
-    let (Some(reset), Some(open)) = (open_reset(group), &seen.reset) else {
-        return match seen.is_overwritten {
-            true => of_reset(ResetPlan::Overwritten),
-            false => Plan::default(),
-        };
+    let first = match queue::plan(group, seen) {
+        Ok(steps) => steps,
+        Err(refused) => return refuse(refused.reason, refused.message),
     };
-    plan_reset(group, reset, seen, open, now)
+    let mut plan = match (open_reset(group), &seen.reset) {
+        (Some(reset), Some(open)) => plan_reset(group, reset, seen, open, now),
+        _ if seen.is_overwritten => of_reset(ResetPlan::Overwritten),
+        _ => Plan::default(),
+    };
+    plan.steps.splice(..0, first);
+    plan
 }
 
 fn plan_reset(
@@ -70,7 +76,7 @@ fn plan_reset(
     if let Some(done) = &open.done {
         return of_reset(ResetPlan::Complete(done.previous.clone()));
     }
-    if reset.must_exist && !exists(seen) {
+    if reset.must_exist && group.spec.queue.is_none() && !exists(seen) {
         return rejected(format!(
             "group {} does not exist; hint: to create it, set mustExist: false and list its topics",
             group.group_id()
@@ -125,8 +131,10 @@ fn apply(group: &ConsumerGroup, reset: &Reset, fence: bool, moves: Moves) -> Pla
 }
 
 fn plan_deletion(group: &ConsumerGroup, seen: &Observed) -> Plan {
+    let is_deleted = group.spec.deletion_policy == GroupDeletionPolicy::DeleteGroup;
+    let unset = seen.queue.as_ref().filter(|_| is_deleted).and_then(|it| it.configure(None));
     let release = |first: Option<Step>| Plan {
-        steps: first.into_iter().chain([Step::Release]).collect(),
+        steps: first.into_iter().chain(unset).chain([Step::Release]).collect(),
         ..Plan::default()
     };
     match group.spec.deletion_policy {
@@ -154,6 +162,9 @@ fn exists(seen: &Observed) -> bool {
         GroupState::Empty
         | GroupState::PreparingRebalance
         | GroupState::CompletingRebalance
+        | GroupState::Assigning
+        | GroupState::Reconciling
+        | GroupState::NotReady
         | GroupState::Stable => true,
     };
     seen.group.as_ref().is_some_and(|it| is_there(it.state))

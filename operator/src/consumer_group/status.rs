@@ -39,6 +39,9 @@ pub fn status(
     status.observed_generation = group.metadata.generation;
     if let ClusterSeen::Ready { .. } = seen.cluster {
         figures(&mut status, &old, seen, moved_ms);
+        if seen.queue.as_ref().is_some_and(|it| it.configure(group.spec.queue.as_ref()).is_none()) {
+            status.queue.clone_from(&group.spec.queue);
+        }
     }
     if let Some(reset) = &plan.reset {
         status.last_reset = last_reset(group, &old, seen, reset, outcome, now);
@@ -56,6 +59,7 @@ fn figures(
 ) {
     let facts = seen.group.as_ref();
     status.state = Some(facts.map_or(GroupState::NotFound, |it| it.state));
+    status.type_ = facts.map(|it| it.kind);
     status.protocol = facts.map(|it| it.protocol_type.clone()).filter(|it| !it.is_empty());
     status.members = facts.map_or(0, |it| it.members);
     status.coordinator = facts.and_then(|it| it.coordinator);
@@ -212,6 +216,9 @@ fn verdict(
             ResetPhase::Planned | ResetPhase::Complete => {}
         }
     }
+    if let Some(problem) = seen.queue.as_ref().and_then(|it| it.dead_letter_problem.clone()) {
+        return (GroupReason::DeadLetterTopicNotReady, problem);
+    }
     match &seen.group {
         Some(_) => (GroupReason::Observed, String::new()),
         None => (
@@ -231,7 +238,7 @@ fn set_conditions(
 ) {
     use GroupReason as R;
     let speaker = Speaker { generation: group.metadata.generation, at: now.rfc3339() };
-    // A group that does not exist yet is as declared: this resource never makes one.
+    // A group that does not exist yet is as declared: only a queue is created.
     let ready = matches!(reason, R::Observed | R::GroupNotFound | R::Paused);
     let stalled = matches!(
         reason,
@@ -240,6 +247,8 @@ fn set_conditions(
             | R::ResetRejected
             | R::ResetOverwritten
             | R::InvalidSpec
+            | R::GroupTypeConflict
+            | R::DeadLetterTopicNotReady
     );
     let all = &mut status.conditions;
     speaker.say(all, READY, ready.into(), reason, &message);

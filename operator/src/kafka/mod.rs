@@ -12,6 +12,7 @@ use std::pin::Pin;
 
 pub use client::admin::{
     BrokerStanding, ChangedTopics, DrainMode, HarmFacts, HarmKind, LeaseFacts, RestartVerdict,
+    ShareOffset,
 };
 
 pub mod leaving;
@@ -123,6 +124,22 @@ pub trait Admin {
 
     /// The group's committed offsets; empty if the group does not exist.
     fn committed_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, i64>>;
+
+    /// The start offsets and lags of a share group.
+    fn queue_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, ShareOffset>>;
+
+    /// Creates an empty share group. `Ok` if there is one.
+    fn create_queue(&self, group: String) -> Asked<'_, ()>;
+
+    /// The settings that a group overrides. It need not exist.
+    fn group_config(&self, group: String) -> Asked<'_, BTreeMap<String, String>>;
+
+    /// Changes settings of a group atomically: `Some` sets, `None` restores the default.
+    fn alter_group_config(
+        &self,
+        group: String,
+        changes: BTreeMap<String, Option<String>>,
+    ) -> Asked<'_, ()>;
 
     /// The offset of each partition at `at`. A partition that does not exist is left out.
     fn offsets(&self, at: OffsetAt, of: BTreeSet<Partition>)
@@ -258,6 +275,8 @@ pub enum OffsetAt {
 /// One group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupFacts {
+    /// Its type.
+    pub kind: crds::consumer_group::GroupType,
     /// What it is doing.
     pub state: crds::consumer_group::GroupState,
     /// The protocol type that the members gave; empty if never set.

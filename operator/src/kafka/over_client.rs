@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use client::TopicPartition;
 use client::admin::{
-    ConfigEntry, ConfigProblem, ConfigResource, ConfigSource, FeatureFacts, LevelChange, placement,
+    ConfigEntry, ConfigProblem, ConfigResource, ConfigSource, FeatureFacts, GroupKind, LevelChange,
+    ShareOffset, placement,
 };
-use crds::consumer_group::GroupState;
+use crds::consumer_group::{GroupState, GroupType};
 
 use super::{
     Admin, AdminError, Asked, ChangedTopics, ClusterFacts, GroupFacts, GroupReset, HOLDER,
@@ -329,6 +330,12 @@ impl Admin for client::Admin {
         Box::pin(async move {
             let found = client::Admin::describe_group(self, &group).await.map_err(refused)?;
             Ok(found.map(|found| GroupFacts {
+                kind: match found.kind {
+                    GroupKind::Classic => GroupType::Classic,
+                    GroupKind::Consumer => GroupType::Consumer,
+                    GroupKind::Share => GroupType::Share,
+                    GroupKind::Streams => GroupType::Streams,
+                },
                 state: group_state(&found.state),
                 members: count(found.members.len()),
                 protocol_type: found.protocol_type,
@@ -341,6 +348,36 @@ impl Admin for client::Admin {
         Box::pin(async move {
             let found = self.fetch_offsets(&group).await.map_err(refused)?;
             Ok(found.into_iter().map(|(at, it)| (partition(at), it.offset)).collect())
+        })
+    }
+
+    fn queue_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, ShareOffset>> {
+        Box::pin(async move {
+            let found = self.share_offsets(&group).await.map_err(refused)?;
+            Ok(found.into_iter().map(|(at, it)| (partition(at), it)).collect())
+        })
+    }
+
+    fn create_queue(&self, group: String) -> Asked<'_, ()> {
+        Box::pin(async move {
+            let created = self.alter_share_offsets(&group, &BTreeMap::new()).await;
+            absent_is_done(created.map_err(refused), Refusal::GroupNotEmpty)
+        })
+    }
+
+    fn group_config(&self, group: String) -> Asked<'_, BTreeMap<String, String>> {
+        Box::pin(async move { self.group_overrides(&group).await.map_err(refused) })
+    }
+
+    fn alter_group_config(
+        &self,
+        group: String,
+        changes: BTreeMap<String, Option<String>>,
+    ) -> Asked<'_, ()> {
+        Box::pin(async move {
+            self.alter_configs(&ConfigResource::Group(group), &changes, false)
+                .await
+                .map_err(refused)
         })
     }
 
@@ -462,6 +499,9 @@ fn group_state(name: &str) -> GroupState {
         "Empty" => GroupState::Empty,
         "PreparingRebalance" => GroupState::PreparingRebalance,
         "CompletingRebalance" => GroupState::CompletingRebalance,
+        "Assigning" => GroupState::Assigning,
+        "Reconciling" => GroupState::Reconciling,
+        "NotReady" => GroupState::NotReady,
         "Dead" => GroupState::Dead,
         _ => GroupState::Stable,
     }

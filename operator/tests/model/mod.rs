@@ -14,11 +14,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crds::cluster::ListenerStatus;
-use crds::consumer_group::GroupState;
+use crds::consumer_group::{GroupState, GroupType};
 use crds::{Cluster, Key, Kind, Resource};
 use operator::kafka::{
     Admin, AdminError, Asked, ChangedTopics, ClusterFacts, GroupFacts, GroupReset, NewTopic,
-    OffsetAt, Partition, Refusal, ResetDone, RestartVerdict, Setting, Standing, TopicFacts,
+    OffsetAt, Partition, Refusal, ResetDone, RestartVerdict, Setting, ShareOffset, Standing,
+    TopicFacts,
 };
 use operator::platform::{Event, Limits, Platform, PlatformError, Resources, Running, Working};
 use operator::{Now, Reconciler};
@@ -39,6 +40,7 @@ pub(crate) struct ModelTopic {
 /// One group of the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ModelGroup {
+    pub(crate) kind: GroupType,
     pub(crate) members: i32,
     pub(crate) committed: BTreeMap<Partition, i64>,
     pub(crate) journal: BTreeMap<String, ResetDone>,
@@ -51,6 +53,7 @@ pub(crate) struct ModelGroup {
 pub(crate) struct State {
     pub(crate) topics: BTreeMap<String, ModelTopic>,
     pub(crate) groups: BTreeMap<String, ModelGroup>,
+    pub(crate) group_configs: BTreeMap<String, BTreeMap<String, String>>,
     pub(crate) created: usize,
     pub(crate) deleted: Vec<String>,
     /// The topics as they were whenever somebody asked what had changed: version 1, 2, …
@@ -313,11 +316,46 @@ impl Admin for Model {
     fn describe_group(&self, group: String) -> Asked<'_, Option<GroupFacts>> {
         self.call(move |state| {
             Ok(state.groups.get(&group).map(|it| GroupFacts {
+                kind: it.kind,
                 state: if it.members > 0 { GroupState::Stable } else { GroupState::Empty },
                 protocol_type: "consumer".to_owned(),
                 members: it.members,
                 coordinator: Some(0),
             }))
+        })
+    }
+
+    fn queue_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, ShareOffset>> {
+        self.call(move |state| {
+            let starts = state.groups[&group].committed.clone().into_iter();
+            Ok(starts.map(|(at, start)| (at, ShareOffset { start, lag: Some(1) })).collect())
+        })
+    }
+
+    fn create_queue(&self, group: String) -> Asked<'_, ()> {
+        self.call(move |state| {
+            state
+                .groups
+                .entry(group)
+                .or_insert(ModelGroup { kind: GroupType::Share, ..Default::default() });
+            Ok(())
+        })
+    }
+
+    fn group_config(&self, group: String) -> Asked<'_, BTreeMap<String, String>> {
+        self.call(move |state| Ok(state.group_configs.get(&group).cloned().unwrap_or_default()))
+    }
+
+    fn alter_group_config(
+        &self,
+        group: String,
+        changes: BTreeMap<String, Option<String>>,
+    ) -> Asked<'_, ()> {
+        self.call(move |state| {
+            let config = state.group_configs.entry(group).or_default();
+            config.retain(|key, _| !changes.contains_key(key));
+            config.extend(changes.into_iter().filter_map(|(key, value)| Some((key, value?))));
+            Ok(())
         })
     }
 

@@ -51,8 +51,9 @@ fn behind() -> Row {
         Panel::tile(
             "Rebalancing",
             "short",
-            "Groups that are rebalancing. If this persists, members keep joining and leaving.",
-            "sum(klamm_groups{of,state=~\"PreparingRebalance|CompletingRebalance\"})",
+            "Groups that are rebalancing. If this persists, members keep joining and leaving, or a \
+             streams group lacks its topics.",
+            "sum(klamm_groups{of,state=~\".*Rebalance|Assigning|Reconciling|NotReady\"})",
         )
         .judged(FEW)
         .wide(4),
@@ -98,19 +99,24 @@ fn groups() -> Row {
         Panel::lines(
             "Members",
             "short",
-            "Members per group. Members beyond the partition count are idle.",
+            "Members per group. Members beyond the partition count are idle, except in a queue.",
             "{{group}}",
             "max by (group) (klamm_group_members{of,group=~\"$group\"})",
-        )
-        .wide(12),
+        ),
+        Panel::lines(
+            "Groups by type",
+            "short",
+            "Follows a migration from classic to consumer or streams groups.",
+            "{{kind}}",
+            "count by (kind) (max by (group, kind) (klamm_group_type{of,group=~\"$group\"}))",
+        ),
         Panel::lines(
             "Time since last commit",
             "s",
             "After a restart, a group reprocesses the records since its last commit.",
             "{{group}}",
             "time() - max by (group) (klamm_group_commit_timestamp_seconds{of,group=~\"$group\"})",
-        )
-        .wide(12),
+        ),
     ];
     Row { title: "Groups", panels }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{GroupDescription, OffsetAt};
+use client::admin::{GroupDescription, GroupKind, OffsetAt, ShareOffset};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -50,12 +50,16 @@ impl LagRow {
 #[serde(rename_all = "camelCase")]
 struct Described {
     name: String,
+    #[serde(rename = "type")]
+    kind: &'static str,
     state: String,
     protocol_type: String,
     protocol: String,
     coordinator: i32,
     members: Vec<MemberRow>,
     offsets: Vec<LagRow>,
+    /// The settings that it overrides.
+    config: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
@@ -70,19 +74,23 @@ struct MemberRow {
 }
 
 /// The lag of `group` in each partition that it has committed an offset for.
-pub(crate) async fn lag_of(admin: &Admin, group: &str) -> Result<Vec<LagRow>, Failure> {
-    let committed = admin.fetch_offsets(group).await?;
+pub(crate) async fn lag_of(
+    admin: &Admin,
+    group: &str,
+    kind: GroupKind,
+) -> Result<Vec<LagRow>, Failure> {
+    let committed = admin.group_offsets(group, kind).await?;
     let of: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
     let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
     let unread = committed
         .iter()
-        .filter_map(|(at, from)| Some((at.clone(), from.offset..ends.get(at)?.offset)));
+        .filter_map(|(at, from)| Some((at.clone(), from.start..ends.get(at)?.offset)));
     let only_markers = admin.only_markers(unread.collect()).await;
-    let row = |(partition, committed): (TopicPartition, client::admin::Committed)| {
+    let row = |(partition, committed): (TopicPartition, ShareOffset)| {
         let end = ends.get(&partition).map(|found| found.offset);
         let is_caught_up = only_markers.contains(&partition);
-        let row = LagRow::new(partition, committed.offset, end);
-        if is_caught_up { LagRow { lag: 0, ..row } } else { row }
+        let row = LagRow::new(partition, committed.start, end);
+        LagRow { lag: if is_caught_up { 0 } else { committed.lag.unwrap_or(row.lag) }, ..row }
     };
     Ok(committed.into_iter().map(row).collect())
 }
@@ -94,13 +102,19 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
             Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`")
         })?;
-        let mut offsets = lag_of(&admin, &args.group).await?;
-        let owners = owners(&found);
+        let mut offsets = lag_of(&admin, &args.group, found.kind).await?;
+        // The members of a share group own no partition.
+        let owners = if found.kind == GroupKind::Share { BTreeMap::new() } else { owners(&found) };
         for row in &mut offsets {
             let partition = TopicPartition::new(&row.topic, row.partition);
             row.member = owners.get(&partition).cloned();
         }
-        let described = describe(&args.group, found, offsets);
+        let mut described = describe(&args.group, found, offsets);
+        // Settings need an ACL of their own, and Kafka 3 has none.
+        match admin.group_overrides(&args.group).await {
+            Err(client::Error::Refused { .. }) => {}
+            config => described.config = config?,
+        }
         match args.output {
             Format::Json => output::json(&described),
             Format::Text => print(&described),
@@ -125,6 +139,8 @@ fn describe(name: &str, found: GroupDescription, offsets: Vec<LagRow>) -> Descri
     };
     Described {
         name: name.to_owned(),
+        kind: found.kind.name(),
+        config: BTreeMap::new(),
         state: found.state,
         protocol_type: found.protocol_type,
         protocol: found.protocol,
@@ -136,12 +152,16 @@ fn describe(name: &str, found: GroupDescription, offsets: Vec<LagRow>) -> Descri
 
 fn print(described: &Described) -> Result<(), Failure> {
     output::line(format_args!(
-        "group {}: {}, {} members, coordinator {}",
+        "group {}: {}, {} members, coordinator {}, type {}",
         output::printable(&described.name),
         described.state,
         described.members.len(),
-        described.coordinator
+        described.coordinator,
+        described.kind
     ))?;
+    for (key, value) in &described.config {
+        output::line(format_args!("  {key}={}", output::printable(value)))?;
+    }
     if !described.members.is_empty() {
         output::line("")?;
         let mut table = Table::new(&["MEMBER", "CLIENT", "HOST", "PARTITIONS"]);
@@ -154,7 +174,9 @@ fn print(described: &Described) -> Result<(), Failure> {
     }
     if !described.offsets.is_empty() {
         output::line("")?;
-        let mut table = Table::new(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG"]);
+        let position =
+            if described.kind == GroupKind::Share.name() { "START" } else { "COMMITTED" };
+        let mut table = Table::new(&["TOPIC", "PARTITION", position, "END", "LAG"]);
         for row in &described.offsets {
             table.row([
                 row.topic.clone(),

@@ -24,6 +24,8 @@ pub(super) struct ListArgs {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupRow {
     pub(crate) name: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: &'static str,
     pub(crate) state: String,
     pub(crate) protocol: String,
     pub(crate) members: usize,
@@ -35,12 +37,21 @@ pub(crate) struct GroupRow {
 pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
     let mut rows = Vec::new();
     for group in admin.list_groups().await? {
+        let described = match admin.describe_group(&group.id).await {
+            Err(error) if error.code() == Some(wire::ErrorCode::TopicAuthorizationFailed) => {
+                output::note(format!("skipped {}", output::printable(&error.to_string())));
+                continue;
+            }
+            described => described?,
+        };
         // It may have gone since it was listed.
-        let Some(described) = admin.describe_group(&group.id).await? else { continue };
+        let Some(described) = described else { continue };
         // Who is ahead in one partition has no less to read in another.
-        let lag = lag_of(admin, &group.id).await?.iter().map(|row| row.lag.max(0)).sum();
+        let lag =
+            lag_of(admin, &group.id, described.kind).await?.iter().map(|row| row.lag.max(0)).sum();
         rows.push(GroupRow {
             name: group.id,
+            kind: described.kind.name(),
             state: described.state,
             protocol: described.protocol_type,
             members: described.members.len(),
@@ -53,10 +64,10 @@ pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
 
 /// The groups as a table.
 pub(crate) fn table(rows: &[GroupRow]) -> Table {
-    let mut table = Table::new(&["NAME", "STATE", "MEMBERS", "LAG"]);
+    let mut table = Table::new(&["NAME", "STATE", "MEMBERS", "LAG", "TYPE"]);
     for row in rows {
         let (members, lag) = (row.members.to_string(), row.lag.to_string());
-        table.row([row.name.clone(), row.state.clone(), members, lag]);
+        table.row([row.name.clone(), row.state.clone(), members, lag, row.kind.to_owned()]);
     }
     table
 }

@@ -4,6 +4,7 @@ use clap::Subcommand;
 
 use crate::failure::Failure;
 
+mod alter;
 mod describe;
 mod list;
 mod reset;
@@ -11,7 +12,7 @@ mod reset;
 pub(crate) use describe::lag_of;
 pub(crate) use list::{gather, table};
 
-/// List, describe, reset and delete consumer groups.
+/// List, describe, configure, reset and delete groups of any type.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GroupArgs {
     #[command(subcommand)]
@@ -25,6 +26,8 @@ enum GroupCommand {
     List(list::ListArgs),
     /// Show a group's members, committed offsets and lag
     Describe(describe::DescribeArgs),
+    /// Change a group's settings
+    Alter(alter::AlterArgs),
     /// Reset a group's committed offsets
     Reset(reset::ResetArgs),
     /// Delete groups and their committed offsets
@@ -37,6 +40,7 @@ pub(crate) fn run(args: &GroupArgs) -> Result<(), Failure> {
     match &args.command {
         GroupCommand::List(args) => list::run(args),
         GroupCommand::Describe(args) => describe::run(args),
+        GroupCommand::Alter(args) => alter::run(args),
         GroupCommand::Reset(args) => reset::run(args),
         GroupCommand::Delete(args) => list::delete(args),
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::admin::{GroupReset, OffsetAt};
+use client::admin::{GroupKind, GroupReset, OffsetAt};
 use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
@@ -58,17 +58,19 @@ struct MoveRow {
 pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        if !args.create && admin.describe_group(&args.group).await?.is_none() {
+        let kind = admin.describe_group(&args.group).await?.map(|it| it.kind);
+        if !args.create && kind.is_none() {
             return Err(Failure::new(format!("group {} does not exist", args.group))
                 .hint("list the groups with `klamm group list`, or use --create"));
         }
-        let of = partitions(&admin, args).await?;
+        let kind = kind.unwrap_or(GroupKind::Classic);
+        let of = partitions(&admin, args, kind).await?;
         let to =
             clamped(&admin, start::resolve(&admin, args.to, &of, Isolation::Uncommitted).await?)
                 .await?;
         let previous = if args.dry_run {
-            let committed = admin.fetch_offsets(&args.group).await?;
-            let at = |p: &TopicPartition| committed.get(p).map(|committed| committed.offset);
+            let committed = admin.group_offsets(&args.group, kind).await?;
+            let at = |p: &TopicPartition| committed.get(p).map(|committed| committed.start);
             to.keys().map(|partition| (partition.clone(), at(partition))).collect()
         } else {
             let token = args.token.clone().unwrap_or_else(|| new_token(&admin));
@@ -90,9 +92,13 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
     })
 }
 
-async fn partitions(admin: &Admin, args: &ResetArgs) -> Result<BTreeSet<TopicPartition>, Failure> {
+async fn partitions(
+    admin: &Admin,
+    args: &ResetArgs,
+    kind: GroupKind,
+) -> Result<BTreeSet<TopicPartition>, Failure> {
     if args.topic.is_empty() {
-        let committed = admin.fetch_offsets(&args.group).await?;
+        let committed = admin.group_offsets(&args.group, kind).await?;
         if committed.is_empty() {
             return Err(Failure::new(format!("group {} has no committed offsets", args.group))
                 .hint("specify the topics with --topic"));

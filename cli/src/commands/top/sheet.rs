@@ -104,7 +104,7 @@ pub(super) fn topics(facts: &Facts) -> Sheet {
 
 /// The groups.
 pub(super) fn groups(facts: &Facts) -> Sheet {
-    let heading = &["GROUP", "STATE", "MEMBERS", "OUT/S", "LAG", "BEHIND", "SLOWEST"];
+    let heading = &["GROUP", "STATE", "MEMBERS", "OUT/S", "LAG", "BEHIND", "SLOWEST", "TYPE"];
     let row = |row: GroupRow| {
         // Kafka has a longer word for each half of it.
         let state = if row.state.ends_with("Rebalance") { "Rebalance" } else { &row.state };
@@ -124,6 +124,7 @@ pub(super) fn groups(facts: &Facts) -> Sheet {
             number(records(row.lag as f64), row.lag as f64),
             maybe(row.behind_ms.map(|ms| ms as f64), |ms| output::age(ms as i64)),
             word(slowest.unwrap_or_default()),
+            word(row.kind),
         ];
         Row { cells, is_alarming }
     };

@@ -88,19 +88,7 @@ pub(super) struct AlterArgs {
 }
 
 pub(super) fn alter(args: &AlterArgs) -> Result<(), Failure> {
-    let set = checked(&args.set)?;
-    let mut changes: BTreeMap<String, Option<String>> =
-        set.into_iter().map(|(key, value)| (key, Some(value))).collect();
-    for key in &args.unset {
-        if changes.insert(key.clone(), None).is_some() {
-            return Err(Failure::usage(format!("{key} is both set and unset")));
-        }
-    }
-    if changes.is_empty() {
-        return Err(
-            Failure::usage("nothing to change").hint("use --config KEY=VALUE or --unset KEY")
-        );
-    }
+    let changes = crate::options::config_changes(checked(&args.set)?, &args.unset)?;
     if !args.dry_run && changes.contains_key("cleanup.policy") {
         args.confirmation.check(&args.topic, "changing its cleanup policy")?;
     }

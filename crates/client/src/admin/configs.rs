@@ -166,6 +166,13 @@ impl Admin {
         Ok(found.configs.into_iter().map(entry).collect())
     }
 
+    /// The settings that a group overrides.
+    pub async fn group_overrides(&self, group: &str) -> Result<BTreeMap<String, String>, Error> {
+        let all = self.describe_configs(&ConfigResource::Group(group.to_owned()), false).await?;
+        let own = all.into_values().filter(|it| it.source == ConfigSource::Group);
+        Ok(own.map(|it| (it.name, it.value.unwrap_or_default())).collect())
+    }
+
     /// The settings of each of these topics, by name. Topics that do not exist are left out.
     ///
     /// # Errors

@@ -9,8 +9,8 @@ use wire::{
     ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
 };
 
-use super::Admin;
 use super::topics::no_answer;
+use super::{Admin, GroupKind};
 use crate::TopicPartition;
 use crate::error::Error;
 
@@ -30,6 +30,8 @@ pub struct GroupListing {
 /// A group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
+    /// Its type.
+    pub kind: GroupKind,
     /// What it is doing, as Kafka names it.
     pub state: String,
     /// The protocol type that the members gave, for example `consumer`.
@@ -109,11 +111,11 @@ impl Admin {
             .await
     }
 
-    /// The group, if it exists.
-    ///
-    /// # Errors
-    /// When its coordinator does not answer, or refuses.
-    pub async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>, Error> {
+    /// The group, if it exists and is a classic group.
+    pub(super) async fn describe_classic_group(
+        &self,
+        group: &str,
+    ) -> Result<Option<GroupDescription>, Error> {
         let body = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
         let timeout = self.cluster.options().request_timeout;
         let about = || format!("group {group}");
@@ -142,6 +144,7 @@ impl Admin {
                     },
                 });
                 Ok(Some(GroupDescription {
+                    kind: GroupKind::Classic,
                     state: found.group_state.to_string(),
                     protocol_type: found.protocol_type.to_string(),
                     protocol: found.protocol_data.to_string(),

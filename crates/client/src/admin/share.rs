@@ -31,7 +31,7 @@ impl Admin {
     ) -> Result<Option<GroupDescription>, Error> {
         let request =
             ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-        let response = self.ask_share_group(group, &request, |it| {
+        let response = self.ask_group(group, &request, |it| {
             it.groups.first().map(|it| (it.error_code, &it.error_message))
         });
         let (coordinator, found) = match response.await {
@@ -52,6 +52,7 @@ impl Admin {
             }
         });
         Ok(Some(GroupDescription {
+            kind: super::GroupKind::Share,
             state: found.group_state.to_string(),
             protocol_type: "share".to_owned(),
             protocol: found.assignor_name.to_string(),
@@ -71,7 +72,7 @@ impl Admin {
             ..Default::default()
         };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![all], ..Default::default() };
-        let response = self.ask_share_group(group, &request, |it| {
+        let response = self.ask_group(group, &request, |it| {
             it.groups.first().map(|it| (it.error_code, &it.error_message))
         });
         let mut offsets = BTreeMap::new();
@@ -121,7 +122,7 @@ impl Admin {
             ..Default::default()
         };
         let response =
-            self.ask_share_group(group, &request, |it| Some((it.error_code, &it.error_message)));
+            self.ask_group(group, &request, |it| Some((it.error_code, &it.error_message)));
         for topic in response.await?.1.responses {
             for it in topic.partitions {
                 let about = || format!("{}-{}", topic.topic_name, it.partition_index);
@@ -132,7 +133,7 @@ impl Admin {
     }
 
     /// Retries a request until the group-level error is gone. Returns the coordinator and its response.
-    async fn ask_share_group<R: Request>(
+    pub(super) async fn ask_group<R: Request>(
         &self,
         group: &str,
         request: &R,

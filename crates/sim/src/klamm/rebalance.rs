@@ -172,7 +172,7 @@ impl Worker {
                     self.report(&member.owned, until);
                 }
                 Err(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired) => {
-                    member.reported = None
+                    member.reported = None;
                 }
                 Err(code) if code.is_retriable() => {
                     member.reported.take_if(|_| !is_classic);

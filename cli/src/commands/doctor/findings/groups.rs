@@ -11,11 +11,14 @@ const SETTLED: &str = "Stable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let of_group = |(name, group): (&String, &GroupFacts)| {
-        let mut found = vec![ahead(facts, name, group)];
+        let mut found = vec![ahead(facts, name, group), not_ready(name, group)];
         if group.state == SETTLED {
             found.push(without_commits(facts, name, group));
             found.push(stalled(facts, name, group));
             found.push(too_many_members(name, group));
+        } else if group.state == "Reconciling" {
+            // Members keep consuming during an incremental rebalance.
+            found.push(stalled(facts, name, group));
         }
         found.into_iter().flatten().collect::<Vec<_>>()
     };
@@ -50,6 +53,18 @@ fn ahead(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
     ))
 }
 
+fn not_ready(name: &str, group: &GroupFacts) -> Option<Finding> {
+    (group.state == "NotReady").then(|| {
+        Finding::new(
+            Urgency::Now,
+            "group-not-ready",
+            format!("streams group {name} has no tasks: its topics are missing or mismatched"),
+            "check the application's log, which names the topics; create missing source topics, \
+             give joined topics equal partition counts, and allow it to create internal topics",
+        )
+    })
+}
+
 fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
     let has_records = |(topic, index): &(String, i32)| {
         let found = facts.partition(topic, *index);
@@ -57,7 +72,7 @@ fn without_commits(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Find
     };
     let reads = group.members.iter().flat_map(|member| &member.partitions).any(has_records);
     let had_time = group.had_members && facts.watched_ms >= COMMITS_WITHIN_MS;
-    if !(had_time && reads && group.offsets.is_empty()) {
+    if group.kind == "share" || !(had_time && reads && group.offsets.is_empty()) {
         return None;
     }
     Some(Finding::new(
@@ -207,5 +222,15 @@ mod tests {
         assert_eq!(names(with(2)), [""; 0]);
         let told = found(with(10));
         assert!(told[0].problem.contains("12 members for 6 partitions: 10 of them"), "{told:#?}");
+    }
+
+    #[test]
+    fn findings_depend_on_the_group_type() {
+        assert_eq!(names(|group| group.state = "NotReady".to_owned()), ["group-not-ready"]);
+        let new_queue = |group: &mut GroupFacts| {
+            group.kind = "share".to_owned();
+            group.offsets.clear();
+        };
+        assert_eq!(names(new_queue), [""; 0]);
     }
 }

@@ -60,6 +60,7 @@ fn group() -> GroupFacts {
         moved: Some(10),
         behind_ms: Some(2_000),
         has_only_markers: false,
+        queue_lag: None,
     };
     let member = |first: i32| MemberFacts {
         client_id: "shop".to_owned(),
@@ -67,6 +68,7 @@ fn group() -> GroupFacts {
         partitions: (first..first + 3).map(|index| ("orders".to_owned(), index)).collect(),
     };
     GroupFacts {
+        kind: "classic".to_owned(),
         state: "Stable".to_owned(),
         coordinator: 1,
         members: vec![member(0), member(3)],

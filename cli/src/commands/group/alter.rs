@@ -1,0 +1,35 @@
+//! `klamm group alter`.
+
+use client::admin::ConfigResource;
+
+use crate::failure::Failure;
+use crate::options::{Connect, config_changes};
+use crate::{output, session};
+
+/// Change a group's settings.
+#[derive(Debug, clap::Args)]
+pub(super) struct AlterArgs {
+    /// Group id; the group need not exist yet
+    group: String,
+    /// A setting, for example consumer.session.timeout.ms=60000; may be repeated
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = session::key_value)]
+    set: Vec<(String, String)>,
+    /// Setting to reset to its default; may be repeated
+    #[arg(short, long, value_name = "KEY")]
+    unset: Vec<String>,
+    /// Validate the change without applying it
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) fn run(args: &AlterArgs) -> Result<(), Failure> {
+    let changes = config_changes(args.set.clone(), &args.unset)?;
+    session::run(async {
+        let resource = ConfigResource::Group(args.group.clone());
+        session::admin(&args.connect)?.alter_configs(&resource, &changes, args.dry_run).await?;
+        let done = if args.dry_run { "would be altered" } else { "altered" };
+        output::line(format_args!("{} {done}", output::printable(&args.group)))
+    })
+}

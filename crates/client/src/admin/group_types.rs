@@ -1,0 +1,153 @@
+//! Describes a group of any type. Kafka has one API per type.
+
+use std::collections::BTreeMap;
+
+use wire::{ConsumerGroupDescribeRequest, ErrorCode, StreamsGroupDescribeRequest};
+
+use super::{Admin, GroupDescription, MemberDescription, ShareOffset};
+use crate::{Error, TopicPartition};
+
+/// The type of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    /// JoinGroup and SyncGroup, or only offsets.
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+    /// KIP-1071.
+    Streams,
+}
+
+impl GroupKind {
+    /// Kafka's name for it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+}
+
+impl Admin {
+    /// The group, if it exists.
+    pub async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>, Error> {
+        use GroupKind::{Classic, Consumer, Share, Streams};
+        // A group may become classic between two of these requests.
+        for kind in [Classic, Consumer, Share, Streams, Classic] {
+            let found = match kind {
+                Classic => Ok(self.describe_classic_group(group).await?),
+                Consumer => self.describe_consumer_group(group).await.map(Some),
+                Share => self.describe_share_group(group).await,
+                Streams => self.describe_streams_group(group).await.map(Some),
+            };
+            match found {
+                Ok(None) | Err(Error::Unsupported { .. }) => {}
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Some(
+                            ErrorCode::GroupIdNotFound
+                                | ErrorCode::UnsupportedVersion
+                                | ErrorCode::InvalidGroupId
+                        )
+                    ) => {}
+                found => return found,
+            }
+        }
+        Ok(None)
+    }
+
+    /// The start offsets of a share group, or the committed offsets of another. Only the former come with a lag.
+    pub async fn group_offsets(
+        &self,
+        group: &str,
+        kind: GroupKind,
+    ) -> Result<BTreeMap<TopicPartition, ShareOffset>, Error> {
+        if kind == GroupKind::Share {
+            return self.share_offsets(group).await;
+        }
+        let committed = self.fetch_offsets(group).await?.into_iter();
+        Ok(committed.map(|(at, it)| (at, ShareOffset { start: it.offset, lag: None })).collect())
+    }
+
+    async fn describe_consumer_group(&self, group: &str) -> Result<GroupDescription, Error> {
+        let request =
+            ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+        let (coordinator, response) = self
+            .ask_group(group, &request, |it| {
+                it.groups.first().map(|it| (it.error_code, &it.error_message))
+            })
+            .await?;
+        let found = &response.groups[0];
+        let members = found.members.iter().map(|member| MemberDescription {
+            id: member.member_id.to_string(),
+            instance_id: member.instance_id.as_ref().map(ToString::to_string),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: member
+                .assignment
+                .topic_partitions
+                .iter()
+                .flat_map(|it| partitions(&it.topic_name, &it.partitions))
+                .collect(),
+        });
+        Ok(GroupDescription {
+            kind: GroupKind::Consumer,
+            state: found.group_state.to_string(),
+            protocol_type: "consumer".to_owned(),
+            protocol: found.assignor_name.to_string(),
+            coordinator,
+            members: members.collect(),
+        })
+    }
+
+    /// A member's partitions are the inputs of its active tasks.
+    async fn describe_streams_group(&self, group: &str) -> Result<GroupDescription, Error> {
+        let request =
+            StreamsGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+        let (coordinator, response) = self
+            .ask_group(group, &request, |it| {
+                it.groups.first().map(|it| (it.error_code, &it.error_message))
+            })
+            .await?;
+        let found = &response.groups[0];
+        let subtopologies = found.topology.iter().flat_map(|it| it.subtopologies.iter().flatten());
+        let members = found.members.iter().map(|member| {
+            let mut inputs = Vec::new();
+            for tasks in &member.assignment.active_tasks {
+                for it in
+                    subtopologies.clone().filter(|it| it.subtopology_id == tasks.subtopology_id)
+                {
+                    let topics = it
+                        .source_topics
+                        .iter()
+                        .chain(it.repartition_source_topics.iter().map(|it| &it.name));
+                    inputs.extend(topics.flat_map(|topic| partitions(topic, &tasks.partitions)));
+                }
+            }
+            MemberDescription {
+                id: member.member_id.to_string(),
+                instance_id: member.instance_id.as_ref().map(ToString::to_string),
+                client_id: member.client_id.to_string(),
+                host: member.client_host.to_string(),
+                partitions: inputs,
+            }
+        });
+        Ok(GroupDescription {
+            kind: GroupKind::Streams,
+            state: found.group_state.to_string(),
+            protocol_type: "streams".to_owned(),
+            protocol: found.assignor_name.as_deref().unwrap_or_default().to_owned(),
+            coordinator,
+            members: members.collect(),
+        })
+    }
+}
+
+fn partitions(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
+    indexes.iter().map(move |index| TopicPartition::new(topic, *index))
+}
