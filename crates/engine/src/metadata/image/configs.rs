@@ -14,7 +14,7 @@ impl Image {
         {
             return;
         }
-        let configs = Arc::make_mut(&mut self.configs);
+        let configs = &mut self.configs;
         let overrides = Arc::make_mut(configs.entry(resource.clone()).or_default());
         match value {
             Some(value) => overrides.insert(key.to_owned(), value.to_owned()),
@@ -40,6 +40,6 @@ impl Image {
             let resource = Resource::Topic(topic.name.clone());
             image.configs.get(&resource).cloned()
         };
-        Arc::ptr_eq(&self.configs, &older.configs) || config(self) == config(older)
+        self.configs.ptr_eq(&older.configs) || config(self) == config(older)
     }
 }

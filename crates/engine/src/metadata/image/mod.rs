@@ -1,6 +1,6 @@
 //! The cluster-wide state at one moment, immutable once shared.
 //!
-//! Every part sits behind its own `Arc`: a clone costs a few counters, and applying a record to a clone
+//! Every part is an `Arc` or a persistent map: a clone costs a few counters, and applying a record to a clone
 //! copies only the part that it changes. That is how one thread builds the next image while all others
 //! read the last one.
 
@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::Properties;
+use imbl::{OrdMap, OrdSet};
 
 use super::lives::Life;
 use super::record::{Record, Resource};
@@ -35,10 +36,12 @@ pub struct Image {
     drains: Arc<BTreeMap<BrokerId, Drain>>,
     lease: Option<Arc<Lease>>,
     is_balance_asked: bool,
-    topics: Arc<BTreeMap<Arc<str>, Arc<Topic>>>,
-    names: Arc<BTreeMap<TopicId, Arc<str>>>,
+    topics: OrdMap<Arc<str>, Arc<Topic>>,
+    names: OrdMap<TopicId, Arc<str>>,
+    /// Each topic name after its collision key.
+    similar_names: OrdSet<(Arc<str>, Arc<str>)>,
     remnants: Arc<BTreeSet<TopicId>>,
-    configs: Arc<BTreeMap<Resource, Arc<Properties>>>,
+    configs: OrdMap<Resource, Arc<Properties>>,
     partitions: usize,
     next_producer_id: i64,
     life: Option<Life>,
@@ -175,7 +178,7 @@ impl Image {
         records.extend(self.security.records().map(Record::Security));
         let remnants = self.remnants();
         records.extend(remnants.map(|topic_id| Record::Remnant { topic_id, is_left: true }));
-        for (resource, overrides) in &*self.configs {
+        for (resource, overrides) in &self.configs {
             records.extend(overrides.iter().map(|(key, value)| Record::Config {
                 resource: resource.clone(),
                 key: key.as_str().into(),

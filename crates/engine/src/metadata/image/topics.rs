@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{Durability, TopicConfig};
+use imbl::ordmap::DiffItem;
 
 use super::{Image, Partition};
 use crate::ids::TopicId;
 use crate::metadata::internal::is_internal;
+use crate::metadata::names::flattened;
 use crate::metadata::record::Resource;
 use crate::tier::Tier;
 
@@ -70,13 +72,14 @@ impl Image {
         }
         let (name, partitions, tiers) = (name.clone(), Vec::new(), BTreeMap::new());
         let topic = Topic { id, name: name.clone(), partitions, owner: None, tiers };
-        Arc::make_mut(&mut self.names).insert(id, name.clone());
-        Arc::make_mut(&mut self.topics).insert(name, Arc::new(topic));
+        self.names.insert(id, name.clone());
+        self.similar_names.insert(collision_entry(&name));
+        self.topics.insert(name, Arc::new(topic));
     }
 
     pub(super) fn topic_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
         let name = self.names.get(&id)?;
-        Arc::make_mut(&mut self.topics).get_mut(name).map(Arc::make_mut)
+        self.topics.get_mut(name).map(Arc::make_mut)
     }
 
     pub(super) fn set_partition(&mut self, topic_id: TopicId, index: i32, partition: &Partition) {
@@ -92,18 +95,26 @@ impl Image {
     }
 
     pub(super) fn remove_topic(&mut self, id: TopicId) {
-        let Some(name) = Arc::make_mut(&mut self.names).remove(&id) else { return };
-        let removed = Arc::make_mut(&mut self.topics).remove(&name);
+        let Some(name) = self.names.remove(&id) else { return };
+        let removed = self.topics.remove(&name);
         self.partitions -= removed.expect("every id's name is a topic").partitions.len();
+        self.similar_names.remove(&collision_entry(&name));
         let resource = Resource::Topic(name);
         if self.configs.contains_key(&resource) {
-            Arc::make_mut(&mut self.configs).remove(&resource);
+            self.configs.remove(&resource);
         }
     }
 
     /// A topic by name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
+    }
+
+    /// The names that differ from this one only in case, periods and underscores.
+    pub(crate) fn similar_names(&self, name: &str) -> impl Iterator<Item = &str> {
+        let (key, _) = collision_entry(&name.into());
+        let from = self.similar_names.range((Arc::clone(&key), Arc::from(""))..);
+        from.take_while(move |(other, _)| *other == key).map(|(_, name)| &**name)
     }
 
     /// A topic by id.
@@ -144,21 +155,27 @@ impl Image {
     /// topic that was deleted and created again is removed first.
     pub fn changed_topics(&self, older: &Self) -> Vec<TopicChange> {
         let mut changes = Vec::new();
-        let same_configs = Arc::ptr_eq(&self.configs, &older.configs);
-        if same_configs && Arc::ptr_eq(&self.topics, &older.topics) {
-            return changes;
+        let mut set = BTreeMap::new();
+        // A diff skips the nodes that both maps share.
+        for item in older.topics.diff(&self.topics) {
+            let (old, new) = match item {
+                DiffItem::Add(_, new) => (None, Some(new)),
+                DiffItem::Update { old, new } => (Some(old.1), Some(new.1)),
+                DiffItem::Remove(_, old) => (Some(old), None),
+            };
+            let removed = old.filter(|old| new.is_none_or(|new| new.id != old.id));
+            changes.extend(removed.cloned().map(TopicChange::Removed));
+            set.extend(new.map(|new| (&new.name, new)));
         }
-        for old in older.topics() {
-            if self.topic(&old.name).is_none_or(|new| new.id != old.id) {
-                changes.push(TopicChange::Removed(old.clone()));
+        for item in older.configs.diff(&self.configs) {
+            let (DiffItem::Add(resource, _)
+            | DiffItem::Update { new: (resource, _), .. }
+            | DiffItem::Remove(resource, _)) = item;
+            if let Resource::Topic(name) = resource {
+                set.extend(self.topic(name).map(|topic| (&topic.name, topic)));
             }
         }
-        for new in self.topics() {
-            let old = older.topic(&new.name);
-            if old.is_none_or(|old| !Arc::ptr_eq(old, new) || !self.has_same_config(new, older)) {
-                changes.push(TopicChange::Set(new.clone()));
-            }
-        }
+        changes.extend(set.into_values().cloned().map(TopicChange::Set));
         changes
     }
 
@@ -172,5 +189,44 @@ impl Image {
         };
         let indexes = (0..).zip(&topic.partitions).map(|(index, _)| index);
         indexes.filter(|index| old.is_none_or(|old| !is_same(old, *index))).collect()
+    }
+}
+
+fn collision_entry(name: &Arc<str>) -> (Arc<str>, Arc<str>) {
+    let key = flattened(name).to_ascii_lowercase();
+    (if key == **name { Arc::clone(name) } else { key.into() }, Arc::clone(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::{Image, TopicChange};
+
+    fn id(number: u16) -> wire::Uuid {
+        wire::Uuid(u128::from(number).to_be_bytes())
+    }
+
+    proptest! {
+        #[test]
+        fn changes_match_a_full_comparison(
+            edits in prop::collection::vec((0..600_u16, any::<bool>()), 0..200),
+        ) {
+            let mut old = Image::default();
+            (0..400).for_each(|number| old.add_topic(id(number), &number.to_string().into()));
+            let mut new = old.clone();
+            for (number, adds) in edits {
+                new.remove_topic(id(number));
+                if adds {
+                    new.add_topic(id(number + 1000), &number.to_string().into());
+                }
+            }
+            let removed = old.topics().filter(|it| new.topic_by_id(it.id).is_none());
+            let added = new.topics().filter(|it| old.topic_by_id(it.id).is_none());
+            let removed = removed.cloned().map(TopicChange::Removed);
+            let expected: Vec<_> = removed.chain(added.cloned().map(TopicChange::Set)).collect();
+            prop_assert_eq!(new.changed_topics(&old), expected);
+            prop_assert_eq!(new.similar_names.len(), new.topic_count());
+        }
     }
 }

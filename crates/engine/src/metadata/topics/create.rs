@@ -108,9 +108,9 @@ pub enum CreateTopicError {
 /// What the topics of one CreateTopics must not repeat.
 struct Batch {
     allowance: Allowance,
-    /// Every name, by the form in which it collides.
+    /// The names in this request, by the form in which it collides.
     flattened: BTreeMap<String, String>,
-    /// Every name by its lower-case form, if the disk ignores case.
+    /// The same by their lower-case form, if the disk ignores case.
     lowercase: Option<BTreeMap<String, String>>,
     ids: BTreeSet<TopicId>,
 }
@@ -134,13 +134,11 @@ impl Controller<'_> {
         validate_only: bool,
         ignores_case: bool,
     ) -> Decision<Vec<(String, Result<CreatedTopic, CreateTopicError>)>> {
-        let names =
-            self.image.topics().map(|it| (it.name.to_ascii_lowercase(), it.name.to_string()));
         let mut times = count(topics.iter().map(|topic| topic.name.clone()));
         let mut batch = Batch {
             allowance: Allowance::new(self),
-            flattened: self.flattened_names(),
-            lowercase: ignores_case.then(|| names.collect()),
+            flattened: BTreeMap::new(),
+            lowercase: ignores_case.then(BTreeMap::new),
             ids: BTreeSet::new(),
         };
         let mut decision = Decision::nothing(Vec::with_capacity(times.len()));
@@ -209,23 +207,26 @@ impl Controller<'_> {
         if self.image.topic(name).is_some() {
             return Err(CreateTopicError::Exists { name: name.to_owned() });
         }
-        let same = batch.lowercase.as_ref().and_then(|all| all.get(&name.to_ascii_lowercase()));
-        if let Some(existing) = same.filter(|existing| *existing != name).cloned() {
+        let existing = |is_same: &dyn Fn(&str) -> bool| {
+            self.image.similar_names(name).find(|it| is_same(it)).map(str::to_owned)
+        };
+        let same = batch.lowercase.as_ref().and_then(|all| {
+            all.get(&name.to_ascii_lowercase())
+                .cloned()
+                .or_else(|| existing(&|it| it.eq_ignore_ascii_case(name)))
+        });
+        if let Some(existing) = same.filter(|existing| existing != name) {
             return Err(TopicNameError::CaseCollision { name: name.to_owned(), existing }.into());
         }
-        match batch.flattened.get(&flattened(name)) {
+        let flat = flattened(name);
+        match batch.flattened.get(&flat).cloned().or_else(|| existing(&|it| flattened(it) == flat))
+        {
             Some(existing) => Err(CreateTopicError::Name(TopicNameError::Collision {
                 name: name.to_owned(),
-                existing: existing.clone(),
+                existing,
             })),
             None => Ok(()),
         }
-    }
-
-    /// The names that a new one may collide with.
-    fn flattened_names(&self) -> BTreeMap<String, String> {
-        let names = self.image.topics().map(|topic| topic.name.to_string());
-        names.map(|name| (flattened(&name), name)).collect()
     }
 
     /// A version 4 id from two random numbers. Kafka's clients take an id that begins with `-` for an
