@@ -200,6 +200,9 @@ fn verdict(
             return (ClusterReason::VolumeUnavailable, why.clone());
         }
         Some(BrokerFailure::Down(why)) => return (ClusterReason::BrokerDown, why.clone()),
+        Some(BrokerFailure::Starting(why)) if has_lost_broker(cluster, seen) => {
+            return (ClusterReason::BrokerDown, why.clone());
+        }
         Some(BrokerFailure::Starting(why)) => return (ClusterReason::Creating, why.clone()),
         None => {}
     }

@@ -142,8 +142,13 @@ fn refused_pods(stage: &mut Stage<'_>) -> Result<()> {
         Ok((stage.pod_uids("demo")? != running).then_some(()))
     })?;
     stage.until_ready(CLUSTER, "demo", "True AddressPending", TIMEOUT)?;
-    stage.kubectl(&["delete", "pod", "demo-0", "--force", "--grace-period=0"])?;
-    stage.until_ready(CLUSTER, "demo", "False BrokerDown", TIMEOUT)?;
+    // Otherwise the broker is back before the status can be read.
+    stage.kubectl(&["cordon", "--selector=kubernetes.io/os=linux"])?;
+    let down = stage
+        .kubectl(&["delete", "pod", "demo-0", "--force", "--grace-period=0"])
+        .and_then(|_| stage.until_ready(CLUSTER, "demo", "False BrokerDown", TIMEOUT));
+    stage.kubectl(&["uncordon", "--selector=kubernetes.io/os=linux"])?;
+    down?;
     stage.patch(CLUSTER, "demo", &json!({ "listeners": null }))?;
     stage.until_ready(CLUSTER, "demo", "True Available", TIMEOUT).map(drop)
 }
