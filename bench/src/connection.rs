@@ -72,8 +72,9 @@ impl Connection {
         self.reader.read_exact(&mut length)?;
         let length = usize::try_from(i32::from_be_bytes(length))?;
         ensure!(length <= FRAME_BYTES_MAX, "a response of {length} bytes");
-        let mut bytes = vec![0; length];
-        self.reader.read_exact(&mut bytes)?;
+        let mut bytes = Vec::with_capacity(length);
+        (&mut self.reader).take(length as u64).read_to_end(&mut bytes)?;
+        ensure!(bytes.len() == length, "the connection ended within a response");
         Ok(Bytes::from(bytes))
     }
 }

@@ -70,11 +70,18 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 }
 
 fn launch(product: Product, count: i32) -> Result<Cluster> {
+    // By default Kafka waits 20 ms whenever the previous transaction's markers are still being written.
+    let settings = match product {
+        Product::Klamm(_) => Vec::new(),
+        Product::Kafka(_) => ["ms=2", "max.ms=10000"]
+            .map(|it| format!("add.partitions.to.txn.retry.backoff.{it}"))
+            .into(),
+    };
     Cluster::launch(Spec {
         count,
         product,
         network: None,
-        settings: Vec::new(),
+        settings,
         prefix: Vec::new(),
         machines: None,
     })

@@ -4,11 +4,12 @@
 //! generator, the same fixed bytes, each record verified when it is read back. What Kafka's virtual
 //! machine still has to compile is paid for by a warm-up. A pair during which others used more than a
 //! twentieth of the machine does not count (a tenth with three brokers each: a hypervisor takes more while they write),
-//! and fewer than five pairs give no ratio.
+//! and fewer than three pairs give no ratio.
 
 mod cgroup;
 mod cluster;
 pub(crate) mod peer;
+mod topics;
 mod verdict;
 
 use std::path::{Path, PathBuf};
@@ -20,8 +21,8 @@ use serde::Serialize;
 
 use self::cluster::Trio;
 use self::peer::Peer;
+use self::verdict::FOREIGN_MAX;
 pub(crate) use self::verdict::median;
-use self::verdict::{FOREIGN_MAX, PAIRS_MIN};
 use crate::latency::{self, Measured};
 use crate::load::{self, FetchArgs, Fetched, ProduceArgs, Produced, Target};
 use crate::server::{Cost, resident_bytes};
@@ -30,9 +31,10 @@ const GB: u64 = 1_000_000_000;
 const MIB: f64 = 1_048_576.0;
 /// What a virtual machine needs until its code is compiled: its cost fell for 5 GB.
 const WARM_UP_BYTES: u64 = 5 * GB;
+const WARM_UP_SECONDS: u64 = 25;
 pub(crate) const RECORD_BYTES: usize = 1024;
-/// How long single records are sent.
-const SMALL_SECONDS: u64 = 8;
+/// Consumers that read the bulk topic at the same time.
+const CONSUMERS: u64 = 3;
 /// How often a start is timed.
 const STARTS: usize = 5;
 /// How long a broker rests until its idle memory is taken.
@@ -45,8 +47,14 @@ pub(crate) struct Args {
     /// The `klamm` binary, built for release.
     #[arg(long)]
     klamm: PathBuf,
+    /// Run three short pairs. Without --only, just the parts replicated and topics.
+    #[arg(long)]
+    quick: bool,
+    /// Seconds of each measurement at a fixed rate.
+    #[arg(long, default_value_t = 8, default_value_if("quick", "true", "2"))]
+    seconds: u64,
     /// Pairs that must count, per mode.
-    #[arg(long, default_value_t = PAIRS_MIN)]
+    #[arg(long, default_value_t = 5, default_value_if("quick", "true", "3"))]
     pairs: usize,
     /// Bytes of values per round.
     #[arg(long, default_value_t = 2 * GB)]
@@ -60,7 +68,7 @@ pub(crate) struct Args {
     /// Bytes on disk at a restart after kill -9.
     #[arg(long, default_value_t = 12 * GB)]
     restart_bytes: u64,
-    /// Only these parts: start, replicated, fsync, restart, cluster.
+    /// Only these parts: start, replicated, fsync, restart, topics, backlog, cluster.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Also write each round there, as a line of JSON.
@@ -73,7 +81,7 @@ pub(crate) struct Args {
 struct Mode {
     name: &'static str,
     klamm: &'static str,
-    kafka: Option<&'static str>,
+
     /// Single records per second: what both can carry.
     rate: u64,
     /// A pair counts while others, the one that waits for its turn among them, took at most this part of the machine.
@@ -81,32 +89,27 @@ struct Mode {
 }
 
 /// What can be compared. The last one is three brokers each: three replicas, of which two must be in sync.
-const PARTS: [&str; 5] = ["start", "replicated", "fsync", "restart", "cluster"];
+const PARTS: [&str; 7] =
+    ["start", "replicated", "fsync", "restart", "topics", "backlog", "cluster"];
 
-/// 10 MB/s of 1 KiB records, and a tenth of that where each is synced.
+/// 10 MB/s of 1 KiB records. Kafka does not sync in either mode.
 const MODES: [Mode; 2] = [
     Mode {
         name: "replicated",
         klamm: "klamm.durability=replicated",
-        kafka: None,
+
         rate: 9_765,
         foreign_max: FOREIGN_MAX,
     },
-    Mode {
-        name: "fsync",
-        klamm: "klamm.durability=fsync",
-        kafka: Some("flush.messages=1"),
-        rate: 976,
-        foreign_max: FOREIGN_MAX,
-    },
+    Mode { name: "fsync", klamm: "klamm.durability=fsync", rate: 9_765, foreign_max: FOREIGN_MAX },
 ];
 
 /// Three replicas at the defaults of both.
 const REPLICAS: Mode = Mode {
     name: "cluster",
     klamm: "klamm.durability=replicated",
-    kafka: None,
-    rate: 9_765,
+    // Three Kafka brokers on two cores fall behind at 10 MB/s.
+    rate: 976,
     foreign_max: 2.0 * FOREIGN_MAX,
 };
 
@@ -149,6 +152,7 @@ pub(crate) struct Round {
     /// Single records, a request each, read by nobody meanwhile.
     small: Produced,
     latency: Measured,
+    after_delete: Measured,
 }
 
 impl Round {
@@ -158,7 +162,14 @@ impl Round {
     }
 
     fn costs(&self) -> impl Iterator<Item = &Cost> {
-        [&self.produce.cost, &self.fetch.cost, &self.small.cost, &self.latency.cost].into_iter()
+        [
+            &self.produce.cost,
+            &self.fetch.cost,
+            &self.small.cost,
+            &self.latency.cost,
+            &self.after_delete.cost,
+        ]
+        .into_iter()
     }
 }
 
@@ -175,18 +186,22 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         args.partitions,
         args.bytes as f64 / GB as f64
     );
-    let wanted = |part: &str| args.only.is_empty() || args.only.iter().any(|one| one == part);
+    let wanted = |part: &str| match args.only.is_empty() {
+        true => !args.quick || ["replicated", "topics"].contains(&part),
+        false => args.only.iter().any(|one| one == part),
+    };
     if wanted("start") {
         starts(args, &jars, &folder("starts"))?;
     }
     let mut klamm = Peer::klamm(&args.klamm, &folder("klamm"), args.memory)?;
     let mut kafka = Peer::kafka(&jars, &folder("kafka"), args.memory)?;
     if wanted("replicated") || wanted("fsync") {
+        klamm.start_and_write("first", 1)?;
+        kafka.start_and_write("first", 1)?;
+        std::thread::sleep(REST);
+        let idle = |peer: &Peer| anyhow::Ok(resident_bytes(peer.pid()?)? as f64 / MIB);
+        print_ratio("idle memory in MiB", idle(&klamm)?, idle(&kafka)?, 0.08);
         for peer in [&mut klamm, &mut kafka] {
-            peer.start_and_write("first", 1)?;
-            std::thread::sleep(REST);
-            let resident = resident_bytes(peer.pid()?)? as f64 / MIB;
-            println!("{}: {resident:.1} MiB idle", peer.name);
             warm_up(args, peer).with_context(|| format!("{}'s warm-up", peer.name))?;
         }
         for mode in MODES.iter().filter(|mode| wanted(mode.name)) {
@@ -200,12 +215,25 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
     }
     if wanted("restart") {
-        for peer in [&mut klamm, &mut kafka] {
-            restart(args, peer)?;
-        }
+        let (ours, theirs) = (restart(args, &mut klamm)?, restart(args, &mut kafka)?);
+        print_ratio("seconds to restart after kill -9", ours, theirs, 0.05);
+    }
+    if wanted("topics") {
+        topics::run(&mut klamm)?;
     }
     drop((klamm, kafka));
+    if wanted("backlog") {
+        crate::tiers::backlog(args.klamm.clone(), args.pairs)?;
+    }
     if wanted("cluster") { clusters(args) } else { Ok(()) }
+}
+
+fn print_ratio(name: &str, ours: f64, theirs: f64, target: f64) {
+    let (ratio, target) = (ours / theirs, verdict::Target::AtMost(target));
+    println!(
+        "{name}: klamm {ours:.2}, kafka {theirs:.2}, ratio {ratio:.3}; {}",
+        target.judge(ratio)
+    );
 }
 
 /// Three brokers each.
@@ -244,6 +272,15 @@ fn warm_up(args: &Args, peer: &mut impl Contestant) -> Result<()> {
     let produced = load::produce(&bulk(&target, WARM_UP_BYTES))?;
     load::fetch(&whole(&target, produced.records))?;
     load::delete_topic(&target)?;
+    // Long polls and small requests run other code.
+    let target = peer.target("warm-up-latency", args.partitions)?;
+    load::prepare_topic(&target, &settings(None))?;
+    measure_latency(
+        &target,
+        if target.replicas > 1 { REPLICAS } else { MODES[0] },
+        if peer.name() == "kafka" { WARM_UP_SECONDS } else { 1 },
+    )?;
+    load::delete_topic(&target)?;
     std::thread::sleep(DELETE_DELAY);
     peer.rest()
 }
@@ -264,9 +301,9 @@ fn pairs<C: Contestant>(
     for number in 0..attempts {
         let (ours, theirs) = if number % 2 == 0 {
             let ours = turn(klamm, mode.klamm.into())?;
-            (ours, turn(kafka, mode.kafka)?)
+            (ours, turn(kafka, None)?)
         } else {
-            let theirs = turn(kafka, mode.kafka)?;
+            let theirs = turn(kafka, None)?;
             (turn(klamm, mode.klamm.into())?, theirs)
         };
         let foreign = ours.foreign_share().max(theirs.foreign_share());
@@ -291,7 +328,7 @@ fn pairs<C: Contestant>(
     )
 }
 
-/// One turn: bulk in, all of it out again and verified, single records; then the topics are gone.
+/// One turn: single records, bulk produce and fetch, and single records again after the bulk topic is deleted.
 fn round(
     args: &Args,
     mode: Mode,
@@ -299,59 +336,92 @@ fn round(
     setting: Option<&str>,
 ) -> Result<Round> {
     peer.wake()?;
-    let bulk_target = peer.target("bulk", args.partitions)?;
-    load::prepare_topic(&bulk_target, &settings(setting))?;
-    let produce = load::produce(&bulk(&bulk_target, args.bytes))?;
-    let fetch = load::fetch(&whole(&bulk_target, produce.records))?;
-    let small_target = peer.target("small", args.partitions)?;
-    load::prepare_topic(&small_target, &settings(setting))?;
-    let small = load::produce(&ProduceArgs {
-        batch_records: 1,
-        rate: Some(mode.rate),
-        ..bulk(&small_target, mode.rate * RECORD_BYTES as u64 * SMALL_SECONDS)
-    })?;
-    load::fetch(&whole(&small_target, small.records))?;
-    let latency_target = peer.target("latency", args.partitions)?;
-    load::prepare_topic(&latency_target, &settings(setting))?;
-    let latency = latency::run(&latency::Args {
-        target: latency_target.clone(),
-        rate: mode.rate,
-        seconds: 8,
-        warm_up: 2,
-        record_bytes: RECORD_BYTES,
-        // A millisecond's worth.
-        batch_records: mode.rate.div_ceil(1_000),
-    })?;
-    load::delete_topic(&small_target)?;
-    load::delete_topic(&latency_target)?;
-    // Just before the other's turn, so that it gets the pages.
-    load::delete_topic(&bulk_target)?;
+    let topic = |name| {
+        let target = peer.target(name, args.partitions)?;
+        load::prepare_topic(&target, &settings(setting)).map(|()| target)
+    };
+    let [quiet, single, later, large] =
+        [topic("latency")?, topic("small")?, topic("after-delete")?, topic("bulk")?];
+    let latency = measure_latency(&quiet, mode, args.seconds)?;
+    let small = load::produce(&unbatched(&single, mode, args.seconds))?;
+    load::fetch(&whole(&single, small.records))?;
+    let produce = load::produce(&pipelined(&large, args.bytes))?;
+    let fetch = fetch_together(&large, produce.records)?;
+    load::fetch(&whole(&large, produce.records))?;
+    load::delete_topic(&large)?;
+    let after_delete = measure_latency(&later, mode, args.seconds)?;
+    [quiet, single, later].iter().try_for_each(load::delete_topic)?;
     std::thread::sleep(DELETE_DELAY);
     peer.rest()?;
-    Ok(Round { mode: mode.name, peer: peer.name(), produce, fetch, small, latency })
+    Ok(Round { mode: mode.name, peer: peer.name(), produce, fetch, small, latency, after_delete })
+}
+
+fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<Measured> {
+    latency::run(&latency::Args {
+        target: target.clone(),
+        rate: mode.rate,
+        seconds,
+        warm_up: 1,
+        record_bytes: RECORD_BYTES,
+        batch_records: 1,
+    })
+}
+
+fn unbatched(target: &Target, mode: Mode, seconds: u64) -> ProduceArgs {
+    ProduceArgs {
+        batch_records: 1,
+        rate: Some(mode.rate),
+        ..bulk(target, mode.rate * RECORD_BYTES as u64 * seconds)
+    }
+}
+
+/// Batches of 256 KiB, with a connection for each partition.
+fn pipelined(target: &Target, bytes: u64) -> ProduceArgs {
+    ProduceArgs {
+        batch_records: 256,
+        connections: target.partitions.unsigned_abs(),
+        ..bulk(target, bytes)
+    }
+}
+
+/// The consumers check nothing, so that they are not the bottleneck.
+fn fetch_together(target: &Target, records: u64) -> Result<Fetched> {
+    let args = FetchArgs { verify: false, ..whole(target, records) };
+    let meter = crate::server::Meter::start(&target.pids)?;
+    let bytes = std::thread::scope(|scope| {
+        let consumers: Vec<_> =
+            (0..CONSUMERS).map(|_| scope.spawn(|| load::fetch(&args))).collect();
+        consumers
+            .into_iter()
+            .map(|it| Ok(it.join().expect("a consumer does not panic")?.bytes))
+            .sum::<Result<u64>>()
+    })?;
+    Ok(Fetched { records: CONSUMERS * records, bytes, verified: false, cost: meter.stop()? })
 }
 
 fn floor(args: &Args, folder: &Path) -> Result<()> {
-    let mut costs = Vec::new();
-    for number in 0..=args.pairs {
+    let mut rounds = Vec::new();
+    for _ in 0..args.pairs {
         let mut floor = Peer::floor(folder, args.memory)?;
         floor.start()?;
         let target = floor.target("bench", args.partitions)?;
         load::wait_until_open(&target)?;
-        let produced = load::produce(&bulk(&target, args.bytes))?;
+        // As in a broker's turn, the pages of the previous round have been free for a while.
+        std::thread::sleep(3 * DELETE_DELAY);
+        let small = load::produce(&unbatched(&target, MODES[0], args.seconds))?;
+        let Produced { bytes, cost, .. } = load::produce(&pipelined(&target, args.bytes))?;
         floor.erase()?;
-        // The first one finds no pages to use again.
-        if number > 0 && produced.cost.foreign_share() <= FOREIGN_MAX {
-            costs.push(produced.cost.server_cpu() * GB as f64 / produced.bytes as f64);
-        }
+        let (gb, per_record) =
+            (bytes as f64 / GB as f64, small.cost.server_cpu() / small.records as f64);
+        rounds.push([1e3 * gb / cost.seconds, cost.server_cpu() / gb, 1e6 * per_record]);
     }
-    let count = costs.len();
-    println!("floor, produce: {:.3} s/GB (median of {count})", median(costs.into_iter()));
+    let [rate, cpu, small] = [0, 1, 2].map(|index| median(rounds.iter().map(|it| it[index])));
+    println!("floor: produce {rate:.0} MB/s at {cpu:.3} s/GB; {small:.1} µs per unbatched record");
     Ok(())
 }
 
 /// Killed with much on disk: how long until every partition takes records again, and is all still there.
-fn restart(args: &Args, peer: &mut Peer) -> Result<()> {
+fn restart(args: &Args, peer: &mut Peer) -> Result<f64> {
     peer.start_and_write("first", 1)?;
     let target = peer.target("large", args.partitions)?;
     load::prepare_topic(&target, &settings(None))?;
@@ -360,8 +430,7 @@ fn restart(args: &Args, peer: &mut Peer) -> Result<()> {
     let took = peer.start_and_write("large", args.partitions)?.as_secs_f64();
     let added = u64::from(args.partitions.unsigned_abs());
     load::fetch(&whole(&peer.target("large", args.partitions)?, produced.records + added))?;
-    println!("{}: {took:.2} s from a start after kill -9 until all partitions write", peer.name);
-    peer.erase()
+    peer.erase().map(|()| took)
 }
 
 fn settings(one: Option<&str>) -> Vec<String> {

@@ -4,90 +4,108 @@ use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
 
+use self::Target::{AtLeast, AtMost};
 use super::Round;
 
 /// What others take at most of a machine that is quiet.
 pub(crate) const FOREIGN_MAX: f64 = 0.05;
 /// Fewer pairs say nothing.
-pub(crate) const PAIRS_MIN: usize = 5;
+pub(crate) const PAIRS_MIN: usize = 3;
 const RESAMPLES: usize = 10_000;
 
-/// What is compared: less is better in each.
+/// A bound for the ratio of Klamm to Kafka.
+#[derive(Clone, Copy)]
+pub(super) enum Target {
+    AtLeast(f64),
+    AtMost(f64),
+}
+
+impl Target {
+    pub(super) fn judge(self, ratio: f64) -> String {
+        let (sign, limit, is_met) = match self {
+            AtLeast(limit) => ('≥', limit, ratio >= limit),
+            AtMost(limit) => ('≤', limit, ratio <= limit),
+        };
+        format!("{sign} {limit} {}", if is_met { "met" } else { "NOT met" })
+    }
+}
+
+/// A row of the table.
 struct Figure {
     name: &'static str,
     unit: &'static str,
     of: fn(&Round) -> f64,
-    /// The ratio to Kafka that must be held, and the one that is aimed at.
-    gate: Option<f64>,
-    aim: Option<f64>,
+    /// By mode.
+    targets: &'static [(&'static str, Target)],
 }
 
 const FIGURES: &[Figure] = &[
     Figure {
-        name: "produce, broker CPU",
+        name: "produce throughput",
+        unit: "MB/s",
+        of: |round| 1e3 / per_gb(round.produce.cost.seconds, round.produce.bytes),
+        targets: &[
+            ("replicated", AtLeast(1.5)),
+            ("fsync", AtLeast(1.2)),
+            ("cluster", AtLeast(3.0)),
+        ],
+    },
+    Figure {
+        name: "produce CPU",
         unit: "s/GB",
         of: |round| per_gb(round.produce.cost.server_cpu(), round.produce.bytes),
-        gate: Some(1.0),
-        aim: Some(0.5),
+        targets: &[("replicated", AtMost(0.3)), ("cluster", AtMost(0.2))],
     },
     Figure {
-        name: "… of it user",
+        name: "… in user space",
         unit: "s/GB",
         of: |round| per_gb(round.produce.cost.server_user, round.produce.bytes),
-        gate: None,
-        aim: None,
+        targets: &[],
     },
     Figure {
-        name: "produce, wall clock",
-        unit: "s/GB",
-        of: |round| per_gb(round.produce.cost.seconds, round.produce.bytes),
-        gate: None,
-        aim: None,
+        name: "fetch throughput",
+        unit: "MB/s",
+        of: |round| 1e3 / per_gb(round.fetch.cost.seconds, round.fetch.bytes),
+        targets: &[("replicated", AtLeast(1.1))],
     },
     Figure {
-        name: "fetch, broker CPU",
+        name: "fetch CPU",
         unit: "s/GB",
         of: |round| per_gb(round.fetch.cost.server_cpu(), round.fetch.bytes),
-        gate: None,
-        aim: Some(1.0),
+        targets: &[("replicated", AtMost(0.9))],
     },
     Figure {
-        name: "small record, broker CPU",
+        name: "CPU per unbatched record",
         unit: "µs",
         of: |round| round.small.cost.server_cpu() * 1e6 / round.small.records as f64,
-        gate: Some(0.5),
-        aim: Some(0.25),
+        targets: &[("replicated", AtMost(0.3))],
     },
+    Figure { name: "end-to-end p50", unit: "ms", of: |round| round.latency.p50_ms, targets: &[] },
     Figure {
-        name: "end to end p50",
-        unit: "ms",
-        of: |round| round.latency.p50_ms,
-        gate: None,
-        aim: None,
-    },
-    Figure {
-        name: "end to end p99",
+        name: "end-to-end p99",
         unit: "ms",
         of: |round| round.latency.p99_ms,
-        gate: None,
-        aim: None,
+        targets: &[("replicated", AtMost(0.2)), ("fsync", AtMost(0.5))],
     },
     Figure {
-        name: "end to end p99.9",
+        name: "end-to-end p99.9",
         unit: "ms",
         of: |round| round.latency.p99_9_ms,
-        gate: None,
-        aim: None,
+        targets: &[],
     },
     Figure {
-        name: "RSS under load",
+        name: "p99 after deleting the bulk topic",
+        unit: "ms",
+        of: |round| round.after_delete.p99_ms,
+        targets: &[("replicated", AtMost(0.5))],
+    },
+    Figure {
+        name: "resident memory under load",
         unit: "MiB",
         of: |round| {
-            let resident = round.costs().map(|cost| cost.server_resident).max().unwrap_or(0);
-            resident as f64 / f64::from(1 << 20)
+            round.costs().map(|it| it.server_resident).max().unwrap_or(0) as f64 / super::MIB
         },
-        gate: None,
-        aim: None,
+        targets: &[("replicated", AtMost(0.1))],
     },
 ];
 
@@ -106,7 +124,7 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
         pairs.len()
     );
     let mut text = String::from(
-        "| figure | klamm | kafka | ratio [95 %] | gate | aim |\n| --- | --- | --- | --- | --- | --- |\n",
+        "| figure | klamm | kafka | ratio [95 %] | target |\n | --- | --- | --- | --- | --- |\n",
     );
     for figure in FIGURES {
         let ours = median(pairs.iter().map(|(klamm, _)| (figure.of)(klamm)));
@@ -114,25 +132,17 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
         let ratios: Vec<f64> =
             pairs.iter().map(|(klamm, kafka)| (figure.of)(klamm) / (figure.of)(kafka)).collect();
         let (low, high) = interval(&ratios);
+        let target = figure.targets.iter().find(|(mode, _)| *mode == pairs[0].0.mode);
         let ratio = median(ratios.iter().copied());
         writeln!(
             text,
-            "| {} | {ours:.3} {unit} | {theirs:.3} {unit} | {ratio:.2} [{low:.2}, {high:.2}] | {} | {} |",
+            "| {} | {ours:.3} {unit} | {theirs:.3} {unit} | {ratio:.2} [{low:.2}, {high:.2}] | {} |",
             figure.name,
-            judge(ratio, figure.gate),
-            judge(ratio, figure.aim),
+            target.map(|(_, target)| target.judge(ratio)).unwrap_or_default(),
             unit = figure.unit,
         )?;
     }
     Ok(text)
-}
-
-fn judge(ratio: f64, limit: Option<f64>) -> String {
-    match limit {
-        None => String::new(),
-        Some(limit) if ratio <= limit => format!("≤ {limit} met"),
-        Some(limit) => format!("≤ {limit} NOT met"),
-    }
 }
 
 /// The middle value; of an even number, the mean of the two.

@@ -80,6 +80,11 @@ pub(crate) struct Args {
     tail: bool,
 }
 
+/// Measures the latency of new records while a backlog is read from the bucket.
+pub(crate) fn backlog(klamm: PathBuf, pairs: usize) -> Result<()> {
+    run(&Args { klamm, pairs, bytes: 2_000_000_000, partitions: 12, segments: None, tail: true })
+}
+
 pub(crate) fn run(args: &Args) -> Result<()> {
     if let Some(count) = args.segments {
         return segments::run(&args.klamm, count);

@@ -25,7 +25,7 @@ const TAIL: &str = "tail";
 const READS: [(&str, Option<i64>); 3] = [
     ("not", None),
     ("at 30 MB/s by each broker", Some(30_000_000)),
-    ("as fast as can be", Some(i64::MAX)),
+    ("at default settings", Some(i64::MAX)),
 ];
 /// The kind of resource whose settings are brokers'.
 const BROKER: i8 = 4;
@@ -52,11 +52,13 @@ pub(super) fn run(cluster: &Cluster, folder: &Path, args: &Args) -> Result<()> {
             all.push([own, other]);
         }
     }
+    let quiet = median(all[0].iter().map(|it| it[0]));
     for ((how, _), all) in READS.iter().zip(all) {
         let [own, other] = [0, 1].map(|whose| median(all.iter().map(|it| it[whose])));
         println!(
-            "medians of {}, read {how}: p99 {own:.1} ms, the neighbour's {other:.1} ms",
-            args.pairs
+            "medians of {}, read {how}: p99 {own:.1} ms ({:.1} times quiet), the neighbour's {other:.1} ms",
+            args.pairs,
+            own / quiet
         );
     }
     Ok(())
