@@ -78,6 +78,9 @@ pub(crate) struct ConnectionContext {
     pub(crate) awaited: RefCell<Awaited>,
     /// Set by the first ShareFetch.
     pub(super) share_sessions: OnceCell<SessionOwner>,
+    /// Whether the transport supports zero-copy sends. TLS does not.
+    pub(crate) sends_files: Cell<bool>,
+    pub(crate) next_request: Rc<crate::net::NextRequest>,
 }
 
 impl ConnectionContext {
@@ -100,6 +103,8 @@ impl ConnectionContext {
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
             share_sessions: OnceCell::new(),
+            sends_files: Cell::new(false),
+            next_request: Rc::default(),
         }
     }
 

@@ -7,6 +7,7 @@ mod storage_use;
 pub(crate) mod strays;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -41,6 +42,9 @@ pub(crate) struct LogManager {
     cleaner_budget: usize,
     /// Bytes of recent records that each shard keeps in memory.
     pub(crate) tail_budget: usize,
+    pub(crate) write_offload_min_bytes: usize,
+    /// All bytes that leaders and followers have appended.
+    pub(crate) appended_bytes: AtomicU64,
     /// The topic that owns each partition directory. A recreated topic may be on another shard, and must not write
     /// into a directory that is about to be deleted.
     folders: Mutex<BTreeMap<TopicPartition, TopicId>>,
@@ -57,7 +61,13 @@ impl LogManager {
     ) -> Self {
         let state = node.state();
         let (broker, disk) = (&state.settings.broker, &*node.world.disk);
+        if let Some(usage) = node.world.tasks.usage() {
+            log_dir
+                .limit_read_files(usize::try_from(usage.open_files_max / 8).unwrap_or(usize::MAX));
+        }
         Self {
+            write_offload_min_bytes: usize::try_from(broker.write_offload_min_bytes).unwrap_or(0),
+            appended_bytes: AtomicU64::new(0),
             damage: CorruptReads::default(),
             storage: StorageUse::default(),
             disk_failure: DiskFailure::default(),

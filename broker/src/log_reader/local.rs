@@ -28,6 +28,8 @@ pub(super) struct Reading {
     /// Of those, what is kept for the bucket.
     pub(super) for_tiered: usize,
     pub(super) nothing_yet: bool,
+    /// The smallest read that may be returned as a file range.
+    pub(super) zero_copy_min: Option<usize>,
 }
 
 /// Runs on the owner, until all is read or it is the others' turn. What needs the disk is left to the asker, and so is what
@@ -36,7 +38,14 @@ pub(super) struct Reading {
 pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> Reading {
     let mut from_files = 0;
     for ask in &reading.asks[reading.found.len()..] {
-        let one = read_one(replicas, ask, reading.budget, reading.nothing_yet, &reading.reader);
+        let one = read_one(
+            replicas,
+            ask,
+            reading.budget,
+            reading.nothing_yet,
+            &reading.reader,
+            reading.zero_copy_min,
+        );
         let taken = match (&one.cold, &one.tiered) {
             (Some(_), _) => reading.budget.min(ask.max_bytes()),
             (None, Some(_)) => reading.for_tiered.min(ask.max_bytes()),
@@ -46,7 +55,7 @@ pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> 
             reading.for_tiered -= taken;
         }
         if one.from == ReadFrom::PageCache {
-            from_files += one.bytes;
+            from_files += one.records.len();
         }
         reading.nothing_yet &= one.bytes == 0 && one.cold.is_none();
         reading.budget = reading.budget.saturating_sub(taken);
@@ -64,6 +73,7 @@ fn read_one(
     budget: usize,
     at_least_one: bool,
     reader: &Reader,
+    zero_copy_min: Option<usize>,
 ) -> LogReadResult {
     let PartitionRead { slot, id, wanted } = ask;
     let partition = match replicas.partition(*id) {
@@ -126,6 +136,7 @@ fn read_one(
         visible: outcome.visible,
         readable: wanted.fetch_offset..end,
         is_first: at_least_one,
+        id: Some(*id),
         aborted: outcome.aborted,
         slowly: slowly.map(|asked| asked.map(|_| ())),
         counted_as: partition.counted_as,
@@ -167,13 +178,19 @@ fn read_one(
     }
     match outcome.result {
         Ok(Read::Memory(pieces)) => found.take(replicas, *id, Ok(pieces)),
-        Ok(Read::File(file)) => match file.try_now() {
-            Err(ReadError::WouldBlock) => found.cold = Some(file),
-            read => {
-                found.from = ReadFrom::PageCache;
-                found.take(replicas, *id, read);
+        Ok(Read::File(mut file)) => {
+            if let Some(range) = zero_copy_min.and_then(|min| file.verified_range(min)) {
+                found.take_range(range);
+            } else {
+                match file.try_now() {
+                    Err(ReadError::WouldBlock) => found.cold = Some(file),
+                    read => {
+                        found.from = ReadFrom::PageCache;
+                        found.take(replicas, *id, read);
+                    }
+                }
             }
-        },
+        }
         // A follower begins behind it.
         Ok(Read::Bucket) if reader.is_replica() => {
             found.error = ErrorCode::OffsetMovedToTieredStorage.number();

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::session::Wanted;
+use futures_util::future::join_all;
 use storage::ReadRequest;
 use world::tasks::Turns;
 
@@ -57,16 +58,58 @@ pub(crate) struct LogReader<'a> {
 
 impl LogReader<'_> {
     /// Reads up to `max_bytes` without waiting for new records, and adds the results to `found`.
+    /// A result of at least `zero_copy_min` bytes may be a file range.
     pub(crate) async fn read(
         &self,
         asks: &[PartitionRead],
         found: &mut Vec<LogReadResult>,
         max_bytes: usize,
+        zero_copy_min: Option<usize>,
     ) {
-        self.read_round(asks, found, max_bytes).await;
+        match self.read_shards_at_once(asks, max_bytes, zero_copy_min).await {
+            Some(read) => found.extend(read),
+            None => self.read_round(asks, found, max_bytes, zero_copy_min).await,
+        }
         if !self.reader.is_replica() {
             self.skip_empty_segments(asks, found, max_bytes).await;
         }
+    }
+
+    /// Asks all owners concurrently if the budget covers every partition. Returns `None` if they have to take turns,
+    /// which is also the case for an oversized batch or a remote read.
+    async fn read_shards_at_once(
+        &self,
+        asks: &[PartitionRead],
+        max_bytes: usize,
+        zero_copy_min: Option<usize>,
+    ) -> Option<Vec<LogReadResult>> {
+        let shards = self.replicas.router.len();
+        if shards == 1
+            || self.reader.is_replica()
+            || asks.iter().map(PartitionRead::max_bytes).sum::<usize>() > max_bytes
+        {
+            return None;
+        }
+        let reads = (0..shards).filter_map(|owner| {
+            let asks: Vec<_> =
+                asks.iter().filter(|it| it.id.shard(shards) == owner).cloned().collect();
+            let id = asks.first()?.id;
+            let reading = Reading {
+                found: Vec::with_capacity(asks.len()),
+                asks,
+                reader: self.reader.clone(),
+                budget: max_bytes,
+                for_tiered: 0,
+                nothing_yet: false,
+                zero_copy_min,
+            };
+            Some(self.read_on_owner(id, reading))
+        });
+        let mut found: Vec<_> = join_all(reads).await.into_iter().flatten().flatten().collect();
+        for one in &mut found {
+            one.is_first = true;
+        }
+        found.iter().all(|one| one.bytes > 0 || one.is_final() || !one.is_cut()).then_some(found)
     }
 
     /// Reads every partition once, each on its owner, within the request's bytes.
@@ -76,6 +119,7 @@ impl LogReader<'_> {
         found: &mut Vec<LogReadResult>,
 
         max_bytes: usize,
+        zero_copy_min: Option<usize>,
     ) {
         let shards = self.replicas.router.len();
         let taken: usize = found.iter().map(|one| one.bytes).sum();
@@ -94,15 +138,11 @@ impl LogReader<'_> {
                 budget,
                 for_tiered: budget / 2,
                 nothing_yet,
+                zero_copy_min,
             };
             let Some(read) = self.read_on_owner(id, reading).await else { continue };
             let first_here = found.len();
-            for mut one in read {
-                if let Some(cold) = one.cold.take() {
-                    let ask = asks.iter().find(|ask| ask.slot == one.slot);
-                    let id = ask.expect("only what was asked for is found").id;
-                    one.read_cold(self.replicas, id, cold).await;
-                }
+            for one in read {
                 budget = budget.saturating_sub(one.bytes);
                 nothing_yet &= one.bytes == 0;
                 found.push(one);
@@ -153,7 +193,7 @@ impl LogReader<'_> {
             if again.is_empty() {
                 return;
             }
-            self.read_round(&again, found, max_bytes).await;
+            self.read_round(&again, found, max_bytes, None).await;
         }
     }
 
@@ -168,6 +208,11 @@ impl LogReader<'_> {
             let work = move |replicas: &Rc<ReplicaManager>| read_here(replicas, reading);
             reading = self.replicas.on_owner(id, work).await?;
             if reading.found.len() == reading.asks.len() {
+                let cold = reading.found.iter_mut().zip(&reading.asks).filter_map(|(one, ask)| {
+                    let file = one.cold.take()?;
+                    Some(one.read_cold(self.replicas, ask.id, file))
+                });
+                join_all(cold).await;
                 return Some(reading.found);
             }
             turns.step().await;
@@ -176,7 +221,7 @@ impl LogReader<'_> {
 
     /// Has every partition wake `wait` when it grows. A partition that has grown since it was read does at
     /// once.
-    pub(crate) async fn watch(
+    pub(crate) fn watch(
         &self,
         asks: &[PartitionRead],
         found: &[LogReadResult],
@@ -197,7 +242,9 @@ impl LogReader<'_> {
                 .filter(|ask| ask.id.shard(shards) == owner && seen[ask.slot] != NO_NEWS)
                 .map(|ask| (ask.id, seen[ask.slot]))
                 .collect();
-            let Some((id, _)) = mine.first().copied() else { continue };
+            if mine.is_empty() {
+                continue;
+            }
             let wait = Arc::clone(wait);
             let work = move |replicas: &Rc<ReplicaManager>| {
                 for (id, seen) in mine {
@@ -219,7 +266,11 @@ impl LogReader<'_> {
                     }
                 }
             };
-            let _ = self.replicas.on_owner(id, work).await;
+            if owner == self.replicas.index {
+                work(self.replicas);
+            } else {
+                self.replicas.router.shard(owner).send(Box::new(work));
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use engine::session::Outcome;
 use engine::tier::Tier;
 use engine::{BrokerId, LeaderEpoch};
+use storage::FileRange;
 use storage::{AbortedSearch, FileRead, ReadError, ReadRequest};
 use wire::fetch::response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use wire::record::Batches;
@@ -39,6 +40,12 @@ pub(crate) struct LogReadResult {
     /// Nobody before it had taken the room, and it does not wait for the bucket.
     pub(crate) is_first: bool,
     pub(crate) records: Records,
+    /// Replaces `records` in a zero-copy read.
+    pub(crate) range: Option<FileRange>,
+    /// The offset after that range.
+    pub(super) range_end: Option<i64>,
+    /// Set when records were read.
+    pub(super) id: Option<PartitionId>,
     pub(crate) bytes: usize,
     /// Where they were.
     pub(crate) from: ReadFrom,
@@ -76,6 +83,9 @@ impl LogReadResult {
             readable: 0..0,
             is_first: true,
             records: Records::EMPTY,
+            range: None,
+            range_end: None,
+            id: None,
             bytes: 0,
             from: ReadFrom::Memory,
             counted_as: 0,
@@ -107,7 +117,7 @@ impl LogReadResult {
     pub(crate) fn next(&self) -> i64 {
         let last = self.records.chunks().last().and_then(|piece| Batches::new(piece).last());
         let next = last.and_then(Result::ok).map(|batch| batch.header().next_offset());
-        next.unwrap_or(self.readable.start)
+        next.or(self.range_end).unwrap_or(self.readable.start)
     }
 
     /// Counts what is about to be sent.
@@ -119,6 +129,12 @@ impl LogReadResult {
             counts.sent(self.counted_as, self.bytes as u64, records);
             counts.reads[self.from as usize].one();
         }
+    }
+
+    pub(super) fn take_range(&mut self, range: FileRange) {
+        self.from = ReadFrom::PageCache;
+        (self.bytes, self.range_end) = (range.remaining(), Some(range.next_offset()));
+        self.range = Some(range);
     }
 
     /// Takes what a read gave.
@@ -224,9 +240,16 @@ impl LogReadResult {
                     blocking(&*replicas.node.world.tasks, Pool::Read, move || search.run()).await
                 };
                 found.unwrap_or_else(|error| {
+                    if self.id.is_some_and(|id| replicas.read_failed(id, &error)) {
+                        tracing::error!(%error, "cannot read a transaction index");
+                    }
                     // Without them, the consumer would take what was aborted for committed.
                     self.records = Records::EMPTY;
-                    self.error = error.code().number();
+                    // The records are intact, so the consumer should retry.
+                    self.error = error
+                        .damaged_from()
+                        .map_or(error.code(), |_| ErrorCode::KafkaStorageError)
+                        .number();
                     Vec::new()
                 })
             }

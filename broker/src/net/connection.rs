@@ -23,6 +23,7 @@ use wire::ApiKey;
 use world::clock::LocalFuture;
 use world::{Clock, Stream, watch};
 
+use super::NextRequest;
 use super::frames::{Frame, FrameBytesMax, FrameError, Frames};
 use super::output::Output;
 use crate::memory::{Governor, Grant};
@@ -49,6 +50,8 @@ const PIPELINED: [i16; 5] = [
 pub(crate) enum Reply {
     /// The response, length prefix included, in pieces.
     Send(Vec<Bytes>),
+    /// The same, with an empty piece in the place of each file range.
+    SendFiles(Vec<Bytes>, Vec<storage::FileRange>),
     /// No response at all (acks=0).
     Silent,
     /// The connection must end: the reason is logged.
@@ -126,6 +129,7 @@ struct Connection<F> {
     frame_due: Option<(Duration, usize)>,
     muted_until: Rc<Cell<Duration>>,
     unmute: Option<LocalFuture<()>>,
+    next_request: Rc<NextRequest>,
 }
 
 /// A connection that has been accepted, and what it may use.
@@ -139,6 +143,7 @@ pub(crate) struct Accepted {
     pub(crate) stopping: watch::Receiver<bool>,
     /// Set by handlers when a quota is exceeded: no request is read or started before then. Otherwise zero.
     pub(crate) muted_until: Rc<Cell<Duration>>,
+    pub(crate) next_request: Rc<NextRequest>,
 }
 
 /// Serves one connection to its end.
@@ -146,7 +151,8 @@ pub(crate) async fn serve<F>(accepted: Accepted, clock: &dyn Clock, start: F) ->
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
 {
-    let Accepted { stream, governor, scratch, limits, mut stopping, muted_until } = accepted;
+    let Accepted { stream, governor, scratch, limits, mut stopping, muted_until, next_request } =
+        accepted;
     let mut connection = Connection {
         stream,
         scratch,
@@ -164,6 +170,7 @@ where
         frame_due: None,
         muted_until,
         unmute: None,
+        next_request,
     };
     connection.stream.reset_when_dropped(true);
     let mut timer = clock.sleep(connection.limits.frame_time_max);
@@ -310,6 +317,7 @@ where
             self.active_at = clock.tick();
             started = true;
         }
+        self.next_request.set_waiting(!self.held.is_empty());
         started
     }
 
@@ -318,11 +326,16 @@ where
         let mut answered = false;
         while let Poll::Ready(Some((reply, _grant))) = self.running.poll_next_unpin(cx) {
             answered = true;
+            if matches!(reply, Reply::Send(_) | Reply::SendFiles(..))
+                && std::mem::take(&mut self.is_new)
+            {
+                self.stream.reset_when_dropped(false);
+            }
             match reply {
+                Reply::SendFiles(segments, ranges) => {
+                    self.output.push_with_ranges(segments, ranges);
+                }
                 Reply::Send(segments) => {
-                    if std::mem::take(&mut self.is_new) {
-                        self.stream.reset_when_dropped(false);
-                    }
                     for segment in segments {
                         self.output.push(segment);
                     }

@@ -111,7 +111,15 @@ fn begin(
     let stream = Box::new(Pipe(ours));
     spawn_local(async move {
         serve(
-            Accepted { stream, governor, scratch, limits, stopping, muted_until: Rc::default() },
+            Accepted {
+                stream,
+                governor,
+                scratch,
+                limits,
+                stopping,
+                muted_until: Rc::default(),
+                next_request: Rc::default(),
+            },
             &clock,
             answer,
         )

@@ -4,9 +4,11 @@ mod connection;
 mod connection_quotas;
 mod frames;
 mod listener;
+mod next_request;
 mod output;
 
 pub(crate) use connection::{Accepted, End, Limits, Reply, serve, until_true};
 pub(crate) use connection_quotas::{ConnectionQuotas, Refusal};
 pub(crate) use frames::{FrameError, SCRATCH_BYTES};
 pub(crate) use listener::accept;
+pub(crate) use next_request::NextRequest;

@@ -6,15 +6,20 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use storage::FileRange;
 use world::Stream;
 
 /// Segments given to one `writev`; Linux takes 1024.
 const SLICES_MAX: usize = 64;
+/// After this many bytes, the other connections of the shard get a turn.
+const BYTES_PER_TURN: usize = 1 << 20;
 
 /// Responses that wait for the socket, in order.
 #[derive(Default)]
 pub(crate) struct Output {
+    /// An empty segment stands for the next of `ranges`.
     segments: VecDeque<Bytes>,
+    ranges: VecDeque<FileRange>,
     bytes: usize,
 }
 
@@ -25,6 +30,18 @@ impl Output {
             self.bytes += segment.len();
             self.segments.push_back(segment);
         }
+    }
+
+    /// Queues a response whose empty segments stand for `ranges`.
+    pub(crate) fn push_with_ranges(&mut self, segments: Vec<Bytes>, ranges: Vec<FileRange>) {
+        assert_eq!(segments.iter().filter(|it| it.is_empty()).count(), ranges.len());
+        self.bytes += segments
+            .iter()
+            .map(Bytes::len)
+            .chain(ranges.iter().map(FileRange::remaining))
+            .sum::<usize>();
+        self.segments.extend(segments);
+        self.ranges.extend(ranges);
     }
 
     /// Bytes that wait.
@@ -38,10 +55,21 @@ impl Output {
         stream: &mut dyn Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        while !self.segments.is_empty() {
+        let before = self.bytes;
+        while let Some(first) = self.segments.front() {
+            if before - self.bytes >= BYTES_PER_TURN {
+                // This wakes the task after the runtime has polled for I/O.
+                ready!(std::pin::pin!(tokio::task::yield_now()).poll(cx));
+            }
+            if first.is_empty() {
+                ready!(self.poll_send_range(stream, cx))?;
+                continue;
+            }
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
             let mut count = 0;
-            for (slot, segment) in slices.iter_mut().zip(&self.segments) {
+            for (slot, segment) in
+                slices.iter_mut().zip(self.segments.iter().take_while(|it| !it.is_empty()))
+            {
                 *slot = IoSlice::new(segment);
                 count += 1;
             }
@@ -52,6 +80,23 @@ impl Output {
             self.advance(written);
         }
         Pin::new(stream).poll_flush(cx)
+    }
+
+    fn poll_send_range(
+        &mut self,
+        stream: &mut dyn Stream,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let range = self.ranges.front_mut().expect("each empty segment has a range");
+        match ready!(range.poll_send(stream, cx))? {
+            0 => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+            sent => self.bytes -= sent,
+        }
+        if range.remaining() == 0 {
+            self.ranges.pop_front();
+            self.segments.pop_front();
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn advance(&mut self, mut written: usize) {

@@ -204,6 +204,14 @@ pub(crate) async fn flushed(logs: &Arc<LogManager>, partition: &PartitionRef) {
     }
 }
 
+/// If a flush is running, waits for the partition's next job to end.
+pub(crate) async fn current_flush_ended(partition: &PartitionRef) {
+    let done = Rc::clone(&partition.borrow().jobs_done);
+    if partition.borrow().flushing {
+        done.notified().await;
+    }
+}
+
 /// Completes when no flush runs, and nothing is compacted or removed. None begins until the caller next waits, and none ever of a
 /// partition that is gone.
 pub(crate) async fn jobs_ended(partition: &PartitionRef) {

@@ -40,7 +40,8 @@ use wait::Uncommitted;
 pub(crate) use dirty_partitions::{DirtyPartitions, Followers};
 pub(crate) use fetcher_key::{Counts, FetcherKey};
 pub(crate) use flush::{
-    FLUSHED_TOGETHER_MIN, flush, flush_after, flush_all, flushed, jobs_ended, resume_flush,
+    FLUSHED_TOGETHER_MIN, current_flush_ended, flush, flush_after, flush_all, flushed, jobs_ended,
+    resume_flush,
 };
 pub(crate) use replica::{Copied, Role};
 pub(crate) use wait::{FetchWait, Readers};
@@ -181,6 +182,8 @@ pub(crate) struct Partition {
     pub(crate) is_listed: bool,
     /// The shard counts it against the open-file limit.
     pub(crate) holds_files: bool,
+    /// A task is writing its queue through the write pool.
+    pub(crate) is_writing: bool,
     /// Told whenever a flush or a removal has ended.
     jobs_done: Rc<Notify>,
     /// A follower waits until everything below is on disk.
@@ -233,6 +236,7 @@ impl Partition {
             flush_set: false,
             is_listed: false,
             holds_files: false,
+            is_writing: false,
             jobs_done: Rc::default(),
             flush_awaited: 0,
             gone: false,
@@ -280,6 +284,7 @@ impl Partition {
         tell: oneshot::Sender<AppendOutcome>,
     ) -> bool {
         self.used_at = now.tick;
+        self.log.set_has_readers(true);
         let epoch = self.settings.place.leader_epoch;
         match self.log.admit(batch, origin, epoch, now) {
             Ok(admitted) => {
@@ -482,6 +487,9 @@ impl Partition {
         let (start, high_watermark) = (self.log.state().start(), self.log.state().high_watermark());
         let last_stable = self.log.last_stable_offset();
         let committed = view == View::Stable;
+        if view != View::All {
+            self.log.note_consumer();
+        }
         let limit = match view {
             View::Committed => high_watermark,
             View::Stable => last_stable,

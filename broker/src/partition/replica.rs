@@ -91,6 +91,10 @@ impl Partition {
             }
             return;
         }
+        if !matches!(self.role, Role::Leader(_)) {
+            // A write of fetched records may be in flight. The previous leader has not counted them.
+            self.log.forget_queued();
+        }
         let leads = place.leader == Some(me);
         // What was to be compared with the bucket still is, if this broker was only away for a moment.
         let others_lead = place.leader.is_some() && !leads;
@@ -312,6 +316,7 @@ impl Partition {
         now: Now,
     ) -> Copied {
         let is_todays = asked.fetch_offset == self.log.state().end()
+            && !self.is_writing
             && asked.current_leader_epoch == self.settings.place.leader_epoch.0;
         if self.gone || !self.may_copy() || !is_todays {
             return Copied::Nothing;
@@ -385,6 +390,7 @@ impl Partition {
             return;
         }
         let (before, watermark) = (self.log.state().end(), self.log.state().high_watermark());
+        self.log.forget_queued();
         let goes_behind = cut.behind.is_some();
         let done = match cut.behind {
             Some(behind) => self.log.begin_behind(behind),
@@ -438,8 +444,9 @@ impl Partition {
     fn append_copied(&mut self, asked: &Wanted, data: &PartitionData, now: Now) -> Copied {
         // A leader sends one batch although none was asked for (KIP-74).
         let records = data.records.iter().filter(|_| asked.max_bytes > 0);
+        self.log.set_has_readers(self.settings.has_far_readers);
         for piece in records.flat_map(wire::Records::chunks) {
-            if let Err(error) = self.log.admit_replica(piece, now) {
+            if let Err(error) = self.log.admit_fetched(piece, now) {
                 tracing::error!(
                     partition = %self.name(),
                     %error,

@@ -43,9 +43,7 @@ impl ReplicaManager {
                     }
                 }
             }
-            if next.version > last.version + 1 {
-                self.delete_unknown(&next.image);
-            }
+            self.delete_unknown(&next.image);
             self.reconfigure(&next, &last);
             if !deleted.is_empty() {
                 self.notify(|listener| listener.on_topics_deleted(&deleted));
@@ -65,7 +63,7 @@ impl ReplicaManager {
     /// A topic may have come and gone since the last look. Whoever used it meanwhile has opened its partitions, and they
     /// would keep its name.
     fn delete_unknown(self: &Rc<Self>, image: &Image) {
-        let open = self.partitions.borrow().keys().copied().collect::<Vec<PartitionId>>();
+        let open = self.newly_opened.take();
         for id in open.into_iter().filter(|id| image.topic_by_id(id.topic).is_none()) {
             self.delete(id, &Missing::Unknown);
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use config::Durability;
 use engine::TopicPartition;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use storage::{
     Checkpoint, FlushError, FlushJob, FlushTicket, FoundPartition, OpenError, PartitionLog,
@@ -79,7 +80,8 @@ impl ReplicaManager {
                 None => break,
             }
         }
-        self.flush_found(&mut opened).await;
+        let group = if opened.len() < FLUSHED_TOGETHER_MIN { 1 } else { opened.len() };
+        join_all(opened.chunks_mut(group).map(|logs| self.flush_found(logs))).await;
         for found in opened {
             self.take_in(found);
         }
@@ -415,7 +417,7 @@ pub(super) async fn remove_folder(
 
 /// Removes files; says whether it worked.
 async fn remove(replicas: &ReplicaManager, name: &TopicPartition, job: RemoveJob) -> bool {
-    match blocking(&*replicas.node.world.tasks, Pool::Files, move || job.run()).await {
+    match blocking(&*replicas.node.world.tasks, Pool::Clean, move || job.run()).await {
         Ok(removed) => {
             replicas.logs.storage.remove(removed.bytes);
             if removed.segments > 0 {

@@ -17,6 +17,7 @@ mod partition_config;
 mod routing;
 mod throttles;
 mod truncation;
+mod writes;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -52,8 +53,7 @@ pub(crate) use self::listener::PartitionListener;
 pub(crate) use self::throttles::Throttles;
 pub(crate) use self::truncation::{checkpoints_written, cut, truncate_logs};
 
-/// So many partitions are written before the shard does something else: the first write of each makes a folder
-/// and files, a tenth of a millisecond or more.
+/// So many partitions are written before the shard does something else.
 pub(crate) const WRITES_AT_ONCE: u32 = 16;
 /// Files of a partition that nobody used for so long are closed.
 const IDLE: Duration = Duration::from_secs(60);
@@ -85,6 +85,9 @@ pub(crate) struct ReplicaManager {
     unflushed: RefCell<Vec<PartitionRef>>,
     tail_bytes: Cell<usize>,
     open_files: OpenFiles,
+    writes: writes::Writes,
+    /// Partitions that were opened since metadata was last applied.
+    newly_opened: RefCell<Vec<PartitionId>>,
     /// What is left of the disk is kept for what has to be written.
     saves_room: Cell<bool>,
     /// The logs are being closed: nobody gets one any more.
@@ -115,6 +118,8 @@ impl ReplicaManager {
             tail_bytes: Cell::new(0),
             open_files: OpenFiles::new(&logs.node, router.len()),
             saves_room: Cell::new(false),
+            writes: writes::Writes::default(),
+            newly_opened: RefCell::default(),
             closing: Cell::new(false),
             logs,
             membership,
@@ -162,6 +167,7 @@ impl ReplicaManager {
         }
         let partition = Rc::new(RefCell::new(Partition::new(id, log, settings, self.now())));
         self.partitions.borrow_mut().insert(id, Rc::clone(&partition));
+        self.newly_opened.borrow_mut().push(id);
         self.settle_in(&partition);
         Ok(partition)
     }
@@ -274,15 +280,15 @@ impl ReplicaManager {
             let mut may_wait = true;
             for partition in round {
                 may_wait = may_wait && self.wait_for_files().await;
-                self.write(&partition);
+                self.start_write(&partition);
                 turns.step().await;
             }
             self.trim_tails();
         }
     }
 
-    /// Writes what is queued in one partition.
-    pub(crate) fn write(&self, partition: &PartitionRef) {
+    /// Completes the write job of a partition, or else writes its queue.
+    fn write(&self, partition: &PartitionRef) {
         let wanted = {
             let mut partition = partition.borrow_mut();
             let (tail, size) = (partition.log.tail_bytes(), partition.log.size_bytes());
@@ -295,6 +301,7 @@ impl ReplicaManager {
             self.tail_bytes.set(self.tail_bytes.get().saturating_sub(tail) + tail_now);
             let written = partition.log.size_bytes().saturating_sub(size);
             self.logs.storage.add(written);
+            self.count_written(written);
             if partition.is_leader() {
                 let records = partition.log.state().end().abs_diff(end);
                 self.counts().received(partition.counted_as, written, records);

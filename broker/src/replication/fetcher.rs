@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use engine::Now;
 use engine::metadata::is_internal;
 use engine::session::Wanted;
 use wire::fetch::request::ReplicaState;
@@ -26,10 +25,8 @@ const PORTION_MIN: i32 = 64 << 10;
 /// Pauses after a failure: doubled each time, up to the longest.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long a connection is kept though other partitions are to be copied: thousands may be added one after the
-/// other, and each connection tells the leader of all of them. So it lasts several times as long as that takes.
-const KEPT_PER_PARTITION: Duration = Duration::from_micros(30);
-const KEPT_MAX: Duration = Duration::from_millis(100);
+/// How long an interrupted Fetch may take before its connection is replaced. Older leaders ignore the interruption.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Copies the partitions of one fetcher.
 pub(super) struct Fetcher {
@@ -171,7 +168,7 @@ impl Fetcher {
             Err(error) => return Left::Failed(error),
         };
         let mut session = Session::default();
-        let opened = replicas.node.now();
+
         loop {
             if self.stopped.get() || self.followed.borrow().is_empty() {
                 return Left::Changed;
@@ -188,7 +185,7 @@ impl Fetcher {
             let answer = tokio::select! {
                 biased;
                 answer = connection.ask(&request, TIMEOUT + wait(&request)) => answer,
-                () = self.other_generation(replicas, generation, opened) => return Left::Changed,
+                () = self.interrupt(replicas, generation, &connection) => return Left::Changed,
             };
             let answer = match answer {
                 Ok(answer) => answer,
@@ -211,16 +208,24 @@ impl Fetcher {
         }
     }
 
-    /// Completes when other partitions are to be copied; unless none is any more, not before the connection has lasted
-    /// as long as it has to. `opened` says since when it is there.
-    async fn other_generation(&self, replicas: &ReplicaManager, generation: u64, opened: Now) {
+    /// When the set of partitions changes, ends the leader's long poll by sending another request. That keeps the
+    /// connection and the session. Completes if the connection has to be replaced instead.
+    async fn interrupt(
+        &self,
+        replicas: &ReplicaManager,
+        generation: u64,
+        connection: &client::connection::Connection,
+    ) {
         while self.generation.get() == generation {
             self.changed.notified().await;
         }
-        if !self.stopped.get() {
-            let partitions = u32::try_from(self.followed.borrow().len()).unwrap_or(u32::MAX);
-            let kept = KEPT_PER_PARTITION.saturating_mul(partitions).min(KEPT_MAX);
-            replicas.node.world.clock.sleep_until(opened.after(kept)).await;
+        if !self.followed.borrow().is_empty() {
+            let request = wire::ApiVersionsRequest::default();
+            tokio::select! {
+                biased;
+                _ = connection.ask_at(&request, 0, TIMEOUT) => {}
+                () = replicas.node.world.clock.sleep(INTERRUPT_TIMEOUT) => {}
+            }
         }
     }
 
@@ -360,6 +365,7 @@ impl Fetcher {
         let now = replicas.now();
         let (mut cut, mut has_moved) = (Vec::new(), false);
         let mut turns = Turns::after_each(WRITES_AT_ONCE);
+        let mut writing = Vec::new();
         for topic in &answer.responses {
             for data in &topic.partitions {
                 let id = id(topic.topic_id, data.partition_index);
@@ -377,8 +383,12 @@ impl Fetcher {
                 match copied {
                     Copied::Nothing => {}
                     Copied::Records => {
-                        replicas.write(&partition);
+                        let task = replicas.start_write(&partition);
                         turns.step().await;
+                        if let Some(task) = task {
+                            writing.push((task, partition));
+                            continue;
+                        }
                     }
                     Copied::Cut => {
                         cut.push(partition);
@@ -391,6 +401,10 @@ impl Fetcher {
                 }
                 has_moved |= replicas.follow_start(&partition);
             }
+        }
+        for (task, partition) in writing {
+            task.await.expect("a write does not panic");
+            has_moved |= replicas.follow_start(&partition);
         }
         replicas.trim_tails();
         if has_moved {

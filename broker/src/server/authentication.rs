@@ -137,7 +137,7 @@ async fn log_in(
             Reply::Close(reason) | Reply::Reset(reason) => {
                 return Err(reject(node, session, &reason));
             }
-            Reply::Silent | Reply::NotController => {}
+            Reply::SendFiles(..) | Reply::Silent | Reply::NotController => {}
         }
         if matches!(*session.sasl.borrow(), Sasl::Failed) {
             return Err(End::Unauthenticated);

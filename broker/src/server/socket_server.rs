@@ -169,12 +169,14 @@ async fn run(
         Err(end) => return end,
     };
     let is_internal = context.is_privileged();
+    context.sends_files.set(stream.sends_files());
     let accepted = Accepted {
         stream,
         governor: if is_internal { server.governor.internal() } else { server.governor.clone() },
         scratch: Rc::clone(&context.shard.scratch),
         limits: limits(&node.state().settings.broker, is_internal),
         stopping: node.lifecycle.stopping(),
+        next_request: Rc::clone(&context.next_request),
         muted_until: Rc::clone(&context.throttle.muted_until),
     };
     tokio::select! {

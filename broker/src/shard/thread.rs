@@ -150,6 +150,8 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     spawn_local(Rc::clone(replicas).write_rounds());
     spawn_local(Rc::clone(replicas).flush_now_and_then());
     spawn_local(Rc::clone(replicas).housekeep());
+    spawn_local(Rc::clone(replicas).checkpoint_by_bytes());
+    spawn_local(Rc::clone(replicas).expire_read_caches());
     spawn_local(Rc::clone(replicas).compact_now_and_then());
     spawn_local(replication::propose_changes(
         Rc::clone(replicas),
@@ -164,6 +166,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     spawn_local(super::share::resume_dead_letters(Rc::clone(shard)));
     spawn_local(Rc::clone(replicas).apply_metadata(state));
     if replicas.index == 0 {
+        spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));
         spawn_local(strays::tend(Arc::clone(&replicas.logs)));
     }
 }

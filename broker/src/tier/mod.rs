@@ -87,6 +87,7 @@ pub(crate) use verify::Verified;
 
 use self::cache::Cache;
 use self::disk_cache::DiskCache;
+pub(crate) use self::requests::pacing::pace;
 use self::requests::rates::Rates;
 use self::requests::{Requests, Right};
 use crate::ids::PartitionId;

@@ -163,3 +163,31 @@ fn replicas_are_copied_though_nobody_may_ask_for_a_byte() {
         cluster.within(Duration::from_secs(5), "all replicas have it", have_it).await;
     });
 }
+
+#[test]
+fn new_partitions_are_replicated_at_once_over_the_same_connections() {
+    run_with(155, &[("replica.fetch.wait.max.ms", "5000")], async |cluster| {
+        let through = cluster.settle().await;
+        let connects = || {
+            let trace = cluster.simulation.trace();
+            trace
+                .lines()
+                .iter()
+                .filter(|it| it.contains("broker-") && it.contains("net connect"))
+                .count()
+        };
+        let mut before = 0;
+        for number in 0..12 {
+            // By now every shard has its fetcher.
+            if number == 8 {
+                before = connects();
+            }
+            let (name, start) = (format!("added-{number}"), cluster.simulation.elapsed());
+            create_on(cluster, through, &name, &NODES).await;
+            produce(cluster, &name, 1).await;
+            assert!(cluster.simulation.elapsed() < start + Duration::from_secs(2));
+        }
+        assert!(before > 0);
+        assert_eq!(connects(), before);
+    });
+}

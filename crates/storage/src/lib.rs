@@ -28,8 +28,9 @@ mod topic_file;
 
 pub use error::{AppendError, FlushError, OpenError, ReadError};
 pub use job::{
-    AbortedSearch, AbortedTransaction, CloseJob, CompactError, CompactJob, FileRead, FlushJob,
-    FlushTicket, RemoveJob, RemovedSegments, Replaced, TimestampFound, TimestampSearch,
+    AbortedSearch, AbortedTransaction, CloseJob, CompactError, CompactJob, FileRange, FileRead,
+    FlushJob, FlushTicket, RemoveJob, RemovedSegments, Replaced, TimestampFound, TimestampSearch,
+    WriteJob,
 };
 pub use log_dir::{Checkpoint, FoundPartition, LogDir, Recovered, Truncated};
 pub use partition_log::{

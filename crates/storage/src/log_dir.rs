@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use engine::log::{Epochs, LogConfig};
@@ -16,6 +17,7 @@ use crate::error::{OpenError, ReadError};
 use crate::partition_log::{PartitionLog, Parts};
 use crate::producer_share::{ProducerBudget, ProducerShare};
 use crate::recover::{self, Opening};
+use crate::segment::cache::FileBudget;
 use crate::segment::fetch::BUFFER_BYTES;
 use crate::segment::name;
 use crate::tier::BucketSegment;
@@ -35,6 +37,8 @@ const ASIDE: &str = ".klamm_aside";
 
 /// Buffers that are kept for the next reads, at most.
 const BUFFERS_IDLE_MAX: usize = 32;
+/// The most files that stay open for readers.
+const READ_FILES_MAX: usize = 4096;
 
 /// One log dir. Cheap to clone, may be used from any thread.
 #[derive(Clone)]
@@ -46,6 +50,7 @@ struct Inner {
     disk: Arc<dyn Disk>,
     buffers: Arc<Buffers>,
     topic_file: Arc<TopicFile>,
+    files: Arc<FileBudget>,
     producers: Arc<ProducerBudget>,
     root: PathBuf,
     was_clean: bool,
@@ -175,6 +180,7 @@ impl LogDir {
             disk,
             buffers: Buffers::new(BUFFER_BYTES, BUFFERS_IDLE_MAX),
             topic_file: Arc::default(),
+            files: Arc::new(FileBudget(READ_FILES_MAX.into())),
             producers: Arc::default(),
             was_clean,
             is_same_boot,
@@ -206,6 +212,11 @@ impl LogDir {
     /// forgotten beyond it, also while logs are opened: say so before.
     pub fn limit_producers(&self, bytes: usize) {
         self.inner.producers.limit_to(bytes);
+    }
+
+    /// Lowers the number of files that stay open for readers. Call it before the first read.
+    pub fn limit_read_files(&self, count: usize) {
+        self.inner.files.0.fetch_min(count, Ordering::Relaxed);
     }
 
     /// The partitions that had a folder when the dir was opened, sorted.
@@ -378,7 +389,14 @@ impl LogDir {
     fn assemble(&self, parts: Parts) -> PartitionLog {
         let Inner { disk, buffers, topic_file, producers, .. } = &*self.inner;
         let share = ProducerShare::new(producers.clone());
-        PartitionLog::assemble(disk.clone(), buffers.clone(), topic_file.clone(), share, parts)
+        PartitionLog::assemble(
+            disk.clone(),
+            buffers.clone(),
+            topic_file.clone(),
+            Arc::clone(&self.inner.files),
+            share,
+            parts,
+        )
     }
 
     /// A segment in the bucket, to be read from. `notes` are the last [`Stored::notes_bytes`] of its object, `epochs` those

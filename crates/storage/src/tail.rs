@@ -11,6 +11,9 @@ use crate::partition_log::ReadRequest;
 /// Pieces given for one read, at most: what one `writev` takes, with room for the frame.
 const PIECES_MAX: usize = 512;
 
+/// After this many bytes without a consumer, only followers still need the tail.
+const UNREAD_BYTES_MAX: usize = 2 << 20;
+
 /// Batches written together.
 struct Chunk {
     /// The log's end before it.
@@ -27,11 +30,13 @@ pub(crate) struct Tail {
     chunks: VecDeque<Chunk>,
     bytes: usize,
     cap: usize,
+    /// Bytes appended since a consumer last read the log.
+    unread: usize,
 }
 
 impl Tail {
     pub(crate) fn new(cap: usize) -> Self {
-        Self { chunks: VecDeque::new(), bytes: 0, cap }
+        Self { chunks: VecDeque::new(), bytes: 0, cap, unread: 0 }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -50,6 +55,7 @@ impl Tail {
             return;
         }
         self.bytes += bytes.len();
+        self.unread = self.unread.saturating_add(bytes.len());
         self.chunks.push_back(Chunk { base, end, bytes });
         self.trim(self.cap);
     }
@@ -66,6 +72,19 @@ impl Tail {
             self.chunks.shrink_to_fit();
         }
         before - self.bytes
+    }
+
+    pub(crate) fn note_consumer(&mut self) {
+        self.unread = 0;
+    }
+
+    /// Drops the committed chunks if no consumer is reading.
+    pub(crate) fn commit(&mut self, high_watermark: Offset) {
+        while self.unread > UNREAD_BYTES_MAX
+            && let Some(oldest) = self.chunks.pop_front_if(|it| it.end <= high_watermark)
+        {
+            self.bytes -= oldest.bytes.len();
+        }
     }
 
     /// Lets go of what begins before `offset`: the files say something else of it now.

@@ -136,6 +136,12 @@ impl Run {
         match op {
             Op::Append { batches } => {
                 let queued = self.queue(&batches);
+                while batches.len() % 2 == 0
+                    && let Some(job) = self.house.log.write_job(0, now())
+                {
+                    job.run();
+                    self.house.log.write(now()).unwrap();
+                }
                 let written = self.house.log.write(now()).unwrap();
                 self.house.log.advance_high_watermark(written.end);
                 self.model.end = written.end;

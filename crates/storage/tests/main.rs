@@ -11,3 +11,5 @@ mod packing;
 mod recovery;
 mod tiering;
 mod transactions;
+mod write_jobs;
+mod zero_copy;

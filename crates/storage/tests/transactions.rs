@@ -74,3 +74,28 @@ fn a_search_lists_only_the_aborts_of_the_returned_records() {
         assert!(found.iter().map(|it| it.first_offset).eq([from, from + 2]), "{found:?}");
     }
 }
+
+#[test]
+fn a_changed_or_missing_index_fails_reads_and_is_rebuilt() {
+    for (kind, is_removed) in
+        ["txnindex", "txncopy"].into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
+        let mut house = House::new(small());
+        append(&mut house, 40, ControlType::Abort);
+        house.flush();
+        let search = |house: &House| house.log.search_aborted(0, 80).unwrap().run();
+        let expected = search(&house).unwrap();
+        let path = house.folder().join(format!("{:020}.{kind}", 0));
+        let mut bytes = house.disk.read(&path).unwrap();
+        // The last byte of the first producer id.
+        bytes[9] ^= 1;
+        house.disk.write_atomic(&path, &bytes).unwrap();
+        if is_removed {
+            house.disk.remove_file(&path).unwrap();
+        }
+        assert!(search(&house).is_err());
+        let (house, _) = house.close();
+        assert_eq!(search(&house).unwrap(), expected);
+        assert_eq!(search(&house.close().0).unwrap(), expected);
+    }
+}

@@ -9,6 +9,7 @@
 //! full advantage of what was not synced.
 
 use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -219,8 +220,10 @@ pub trait File: Send + Sync {
     fn sync_data(&self) -> io::Result<()>;
     /// Tells that a range will not be read again soon (`POSIX_FADV_DONTNEED`); a hint.
     fn forget_cached(&self, offset: u64, len: u64);
+    /// Whether the whole range is in the page cache; `false` if that is unknown.
+    fn is_resident(&self, offset: u64, len: u64) -> bool;
     /// The raw descriptor for `sendfile`, where there is one.
-    fn descriptor(&self) -> Option<i32> {
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
     }
 

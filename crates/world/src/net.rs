@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::clock::LocalFuture;
+use crate::disk::File;
 
 /// An ordered, reliable byte stream between two parties. TLS wraps it as it would wrap a socket.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
@@ -14,9 +15,19 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     fn peer(&self) -> SocketAddr;
     /// This side's address.
     fn local(&self) -> SocketAddr;
-    /// The raw descriptor for `sendfile`, where there is one.
-    fn descriptor(&self) -> Option<i32> {
-        None
+    /// Whether the stream supports [`Self::poll_send_file`].
+    fn sends_files(&self) -> bool {
+        false
+    }
+    /// Sends up to `len` bytes of a file without copying them, and returns their number.
+    fn poll_send_file(
+        &mut self,
+        _cx: &mut Context<'_>,
+        _file: &dyn File,
+        _offset: u64,
+        _len: usize,
+    ) -> Poll<io::Result<usize>> {
+        Poll::Ready(Err(io::ErrorKind::Unsupported.into()))
     }
     /// Has the connection end with a reset when it is dropped, also with the whole process, where there is such a
     /// thing: the other side takes that for a failure of the network, and not for an answer.

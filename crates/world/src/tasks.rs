@@ -17,10 +17,12 @@ pub enum Pool {
     Flush,
     /// Reads that miss the page cache, and index look-ups.
     Read,
-    /// Opening, recovering, deleting, renaming; decompression of large batches.
+    /// Opening, recovering, renaming; decompression of large batches.
     Files,
-    /// Compaction, which takes as long as it likes.
+    /// Compaction and deletion, at a lower CPU priority.
     Clean,
+    /// Appends that are large or may block.
+    Write,
 }
 
 /// Runs work. A broker's work ends with its `Tasks`: nothing outlives it.

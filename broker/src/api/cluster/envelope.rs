@@ -27,7 +27,7 @@ pub(crate) async fn handle(call: RequestContext, request: EnvelopeRequest) -> En
         },
         // As in Kafka: whoever has passed it on looks for the next controller.
         Reply::NotController => forward::refused(ErrorCode::NotController),
-        Reply::Silent | Reply::Close(_) | Reply::Reset(_) => {
+        Reply::SendFiles(..) | Reply::Silent | Reply::Close(_) | Reply::Reset(_) => {
             forward::refused(ErrorCode::InvalidRequest)
         }
     }

@@ -22,6 +22,7 @@ use config::ReplicaSelector;
 use engine::TopicId;
 use engine::security::QuotaKind;
 use engine::session::{FetchPlan, FetchSessions, Outcome, PartitionKey, TopicKey};
+use storage::FileRange;
 use wire::acl::{Operation, ResourceType};
 use wire::fetch::response::{FetchableTopicResponse, NodeEndpoint, PartitionData};
 use wire::{ErrorCode, FetchResponse, Str, Uuid};
@@ -55,19 +56,22 @@ pub(crate) async fn handle(call: RequestContext, body: Body) -> Reply {
         }
         sessions.begin(session, call.now())
     };
-    let mut waited = Duration::ZERO;
+    let (mut waited, mut ranges) = (Duration::ZERO, Vec::new());
     let (mut response, held) = match begun {
-        Ok(plan) => fetch(&call, plan, fresh_id, &terms, &mut waited).await,
+        Ok(plan) => fetch(&call, plan, fresh_id, &terms, &mut waited, &mut ranges).await,
         Err(error) => (FetchResponse { error_code: error.code(), ..Default::default() }, None),
     };
     response.throttle_time_ms = call.throttle_time_ms();
     let mut reply = call.answer(&response, waited);
     if let (Reply::Send(pieces), Some(held)) = (&mut reply, held)
-        && let Some(last) = pieces.last_mut()
+        && let Some(last) = pieces.iter_mut().rfind(|piece| !piece.is_empty())
     {
         *last = Bytes::from_owner(Last { bytes: std::mem::take(last), _held: held });
     }
-    reply
+    match reply {
+        Reply::Send(pieces) if !ranges.is_empty() => Reply::SendFiles(pieces, ranges),
+        reply => reply,
+    }
 }
 
 /// The last piece of an answer: with it goes what the answer had of the memory.
@@ -101,9 +105,14 @@ async fn fetch(
     fresh_id: i32,
     terms: &Terms,
     waited: &mut Duration,
+    ranges: &mut Vec<FileRange>,
 ) -> (FetchResponse, Option<Held>) {
     let clock = Arc::clone(&call.node().world.clock);
-    let deadline = clock.tick() + terms.max_wait;
+    // Followers read uncommitted records, which a truncation can change while the socket refers to them.
+    let zero_copy_min = usize::try_from(call.state().settings.broker.zero_copy_min_bytes)
+        .ok()
+        .filter(|_| call.context.sends_files.get() && !terms.reader.is_replica());
+    let mut deadline = clock.tick() + terms.max_wait;
     let log_reader =
         LogReader { replicas: call.replicas(), tiers: call.tiers(), reader: &terms.reader };
     loop {
@@ -113,7 +122,7 @@ async fn fetch(
         let mut held =
             (!terms.reader.is_replica()).then(|| call.context.apis.fetch_memory.hold(most));
         let max_bytes = held.as_ref().map_or(terms.max_bytes, Held::bytes);
-        log_reader.read(&asks, &mut found, max_bytes).await;
+        log_reader.read(&asks, &mut found, max_bytes, zero_copy_min).await;
         let bytes: usize = found.iter().map(|one| one.bytes).sum();
         let is_final = found.iter().any(LogReadResult::is_final)
             || has_later_marks(call, &plan, &found, terms);
@@ -124,13 +133,13 @@ async fn fetch(
         let is_about_nothing = plan.partitions.is_empty() && !plan.is_incremental();
         if is_enough || is_final || is_about_nothing || clock.tick() >= deadline {
             if let Some(held) = &mut held {
-                held.keep(bytes);
+                held.keep(found.iter().map(|one| one.records.len()).sum());
             }
             if !terms.reader.is_replica() {
                 call.record_usage(QuotaKind::Fetch, bytes as f64);
             }
             let held = held.filter(|held| held.bytes() > 0);
-            return (finish(call, plan, fresh_id, found, terms).await, held);
+            return (finish(call, plan, fresh_id, found, terms, ranges).await, held);
         }
         // What was read is read again then.
         drop(held);
@@ -141,7 +150,7 @@ async fn fetch(
         let news = terms.reader.news().filter(|_| plan.is_incremental());
         match news {
             Some(news) => news.wake(&wait),
-            None => log_reader.watch(&asks, &found, &wait).await,
+            None => log_reader.watch(&asks, &found, &wait),
         }
         let waits_since = clock.tick();
         {
@@ -149,6 +158,10 @@ async fn fetch(
             tokio::select! {
                 biased;
                 () = wait.ready() => {}
+                // A follower sends another request when its set of partitions has changed.
+                () = call.context.next_request.arrived(), if terms.reader.is_replica() => {
+                    deadline = waits_since;
+                }
                 () = clock.sleep_until(look_again_at) => {}
             }
         }
@@ -222,6 +235,7 @@ async fn finish(
     fresh_id: i32,
     mut found: Vec<LogReadResult>,
     terms: &Terms,
+    ranges: &mut Vec<FileRange>,
 ) -> FetchResponse {
     found.sort_unstable_by_key(|one| one.slot);
     let outcomes: Vec<(usize, Outcome)> =
@@ -252,7 +266,12 @@ async fn finish(
             TopicKey::Name(name) => (Str::from(&**name), Uuid::ZERO),
         };
         let committed = terms.reader.view() == View::Stable;
+        let range = one.range.take();
         let mut partition = one.describe(call.replicas(), *index, committed).await;
+        if let Some(range) = range.filter(|_| partition.error_code == 0) {
+            partition.records = Some(wire::Records::external(range.remaining()));
+            ranges.push(range);
+        }
         if call.version >= HINTS_SINCE
             && let Some(hint) = leaders.hint(call, (&name, id, *index), partition.error_code)
         {

@@ -178,7 +178,7 @@ pub(super) async fn read(
     let reader =
         LogReader { replicas: &shard.replicas, tiers: &shard.remote_log.tiers, reader: &reader };
     let mut found = Vec::new();
-    reader.read(&[PartitionRead { slot: 0, id, wanted }], &mut found, max_bytes).await;
+    reader.read(&[PartitionRead { slot: 0, id, wanted }], &mut found, max_bytes, None).await;
     found.pop().unwrap_or_else(|| LogReadResult::refused(0, ErrorCode::NotLeaderOrFollower))
 }
 

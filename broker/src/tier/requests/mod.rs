@@ -4,6 +4,7 @@
 //! told why at once, and tries again when it suits. A store may grant one [`Right`] and deny another: what is denied
 //! keeps nobody from the rest.
 
+pub(super) mod pacing;
 pub(super) mod rates;
 
 use std::ops::Range;

@@ -10,6 +10,8 @@ use engine::Now;
 use engine::replication::throttle::Throttle;
 use world::clock::Clock;
 
+use super::pacing::Pacing;
+
 /// What the settings say if there is no limit.
 const UNLIMITED: u64 = i64::MAX.unsigned_abs();
 /// How often one who waits looks whether the rate is another.
@@ -36,18 +38,23 @@ pub(in crate::tier) struct Rate {
     /// Per second.
     bytes: AtomicU64,
     owed: Mutex<Throttle>,
+    pub(super) pacing: Pacing,
 }
 
 impl Rate {
     /// Completes when so many bytes may be moved, and counts them.
     pub(in crate::tier) async fn admit(&self, clock: &dyn Clock, bytes: u64) {
+        self.pacing.note_transfer(bytes);
         while let Err(at) = self.take(clock, bytes) {
             clock.sleep_until(at.min(clock.tick() + LOOK)).await;
         }
     }
 
     fn take(&self, clock: &dyn Clock, bytes: u64) -> Result<(), Duration> {
-        let rate = self.bytes.load(Ordering::Relaxed);
+        let rate = match self.bytes.load(Ordering::Relaxed) {
+            UNLIMITED => self.pacing.limit().unwrap_or(UNLIMITED),
+            configured => configured,
+        };
         if rate == UNLIMITED {
             return Ok(());
         }

@@ -345,7 +345,7 @@ settings! {
                 .valid(Valid::AtLeast(1))
                 .cluster_wide();
         /// The maximum average rate at which a broker reads from the bucket for consumers, in bytes
-        /// per second (KIP-956). Cache hits do not count.
+        /// per second (KIP-956). Cache hits do not count. By default, the rate adapts to live traffic.
         tier_fetch_rate: i64 =
             row("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, "9223372036854775807")
                 .valid(Valid::AtLeast(1))
@@ -376,6 +376,13 @@ settings! {
 /// `klamm.memory.bytes` is below 512 MiB, the cache takes at most an eighth of it.
         tail_cache_bytes: i64 =
             row("klamm.tail.cache.bytes", Kind::Long, "67108864").valid(Valid::AtLeast(0));
+        /// The smallest read that is sent to a plaintext consumer directly from the page cache, if the
+        /// broker wrote or verified it in the last minute; -1 verifies every read from a file.
+        zero_copy_min_bytes: i32 =
+            row("klamm.zero.copy.min.bytes", Kind::Int, "32768").valid(Valid::AtLeast(-1));
+        /// The smallest append that runs in the write pool instead of on its shard; 0 moves all.
+        write_offload_min_bytes: i32 =
+            row("klamm.write.offload.min.bytes", Kind::Int, "131072").valid(Valid::AtLeast(0));
         /// The maximum time before a written record is flushed to disk.
         flush_interval_ms: i64 = row("klamm.flush.interval.ms", Kind::Long, "1000")
             .valid(Valid::Between(1, 60_000))

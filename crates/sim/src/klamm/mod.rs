@@ -219,8 +219,7 @@ impl System for Klamm {
         let disk = simulation.disk(host);
         let mut files = disk.files();
         files.retain(|(path, len)| is_repaired(path) && *len > 0);
-        // Kafka's format of the transaction index has no checksum.
-        files.retain(|(path, _)| path.extension().is_none_or(|kind| kind != "txnindex"));
+
         let mut random = Random::new(draw, &["rot"]);
         // Records get half of the faults, and all later ones on a host: a file and its copy do not both rot.
         if random.chance(1, 2) || self.rotten.borrow().contains(&host) {
@@ -353,6 +352,9 @@ fn settings(
         ("min.insync.replicas", in_sync),
         ("klamm.shards", &shards),
         ("klamm.tail.cache.bytes", cached),
+        // Batches are small here, so the defaults would not exercise these paths.
+        ("klamm.zero.copy.min.bytes", "0"),
+        ("klamm.write.offload.min.bytes", if seed % 5 < 2 { "0" } else { "256" }),
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "3"),
         ("auto.create.topics.enable", "false"),

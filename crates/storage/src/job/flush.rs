@@ -10,6 +10,7 @@ use world::{Disk, File, OpenMode};
 use crate::error::{FlushError, is_full};
 use crate::log_dir::Checkpoint;
 use crate::segment::index::Unwritten;
+use crate::segment::mirror;
 use crate::segment::name;
 
 /// Writes indexes and syncs what was appended since the last one.
@@ -20,6 +21,8 @@ pub struct FlushJob {
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) logs: Vec<(PathBuf, Option<Arc<dyn File>>)>,
     pub(crate) indexes: Vec<IndexWrite>,
+    /// Files, and how many of their first bytes to drop from the page cache afterwards.
+    pub(crate) evictions: Vec<(Arc<dyn File>, u64)>,
     pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
     pub(crate) epochs: Option<String>,
     pub(crate) sync_names: bool,
@@ -38,10 +41,10 @@ impl IndexWrite {
     /// Gives the file, unless the index has no entry and therefore none.
     fn write(&self, disk: &dyn Disk) -> io::Result<Option<Arc<dyn File>>> {
         if self.unwritten.as_ref().is_some_and(Unwritten::is_empty) {
-            disk.remove_file(&self.path)?;
+            mirror::remove(disk, &self.path)?;
             return Ok(None);
         }
-        let file = disk.open(&self.path, OpenMode::Create)?;
+        let file = mirror::open(disk, &self.path, OpenMode::Create)?;
         if let Some(unwritten) = &self.unwritten {
             unwritten.write(&*file)?;
         }
@@ -116,7 +119,14 @@ impl FlushJob {
         {
             synced(disk.sync_dir(parent)).map_err(|error| failed(parent, error))?;
         }
-        Ok(std::mem::take(&mut self.ticket))
+        Ok(self.finish())
+    }
+
+    fn finish(&mut self) -> FlushTicket {
+        for (file, len) in self.evictions.drain(..) {
+            file.forget_cached(0, len);
+        }
+        std::mem::take(&mut self.ticket)
     }
 
     /// As [`Self::run`] for many logs of the volume that holds `root`, with two syncs of all of it: where
@@ -145,7 +155,7 @@ impl FlushJob {
         if !replacements.is_empty() {
             synced(disk.sync_volume(root)).map_err(|error| failed(root, error))?;
         }
-        Ok(jobs.iter_mut().map(|job| std::mem::take(&mut job.ticket)).collect())
+        Ok(jobs.iter_mut().map(Self::finish).collect())
     }
 
     /// Writes everything and syncs nothing; gives the files that are to replace others once it is synced.

@@ -4,19 +4,25 @@
 //! | --- | --- | --- |
 //! | read batches, find by time, aborted transactions | `read` | Read |
 //! | write indexes, sync; close | `flush` | Flush |
-//! | remove segments or a partition | `remove` | Files |
+//! | remove segments or a partition | `remove` | Clean |
+//! | append | `write` | Write |
+//! | send verified batches | `range` | none |
 //! | compact a log | `compact`, `rewrite` | Clean |
 
 mod compact;
 mod flush;
+mod range;
 mod read;
 mod remove;
 mod rewrite;
+pub(crate) mod write;
 
 pub use compact::{CompactError, CompactJob, Replaced};
 pub use flush::{CloseJob, FlushJob, FlushTicket};
 pub(crate) use flush::{IndexWrite, SegmentTicket};
+pub use range::FileRange;
 pub use read::{AbortedSearch, AbortedTransaction, FileRead, TimestampFound, TimestampSearch};
 pub(crate) use read::{ReadFrom, SearchSegment, SegmentPart};
 pub use remove::{RemoveJob, RemovedSegments};
 pub(crate) use rewrite::{Kinds, Old, Rewrite};
+pub use write::WriteJob;

@@ -13,6 +13,7 @@ use world::{Disk, File, OpenMode};
 
 use crate::error::ReadError;
 use crate::partition_log::{ReadRequest, TimestampQuery};
+use crate::segment::cache::{FileBudget, ReadCache};
 use crate::segment::fetch::{Origin, Place, ReadAt, Source};
 use crate::segment::index::{AbortedEntry, EntriesView, OffsetEntry, TimeEntry};
 use crate::segment::largest_timestamp;
@@ -24,6 +25,7 @@ use crate::swaps::Look;
 pub struct FileRead {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) buffers: Arc<Buffers>,
+    pub(crate) files: Arc<FileBudget>,
     /// The segment that should hold the first batch; more if it may not.
     pub(crate) parts: Vec<SegmentPart>,
     pub(crate) request: ReadRequest,
@@ -42,6 +44,16 @@ pub(crate) struct SegmentPart {
     pub end: Offset,
     pub size: u64,
     pub read_from: ReadFrom,
+    pub cache: Arc<ReadCache>,
+}
+
+impl SegmentPart {
+    /// A read loads evicted pages, and readahead loads those after them. Neither is verified any more.
+    fn before_read(&self, file: &dyn File, position: u64, len: usize) {
+        if !file.is_resident(position, len as u64) {
+            self.cache.forget(&(position..u64::MAX));
+        }
+    }
 }
 
 /// Where in a segment to begin.
@@ -63,6 +75,7 @@ impl FileRead {
             is_dense: !self.has_gaps,
             epochs: &self.epochs,
             buffers: &self.buffers,
+            cache: Some(&part.cache),
         }
     }
 
@@ -75,7 +88,10 @@ impl FileRead {
             let (Some(file), ReadFrom::Place(place)) = (&part.file, &part.read_from) else {
                 return Err(ReadError::WouldBlock);
             };
-            let read_at = |buffer: &mut [u8], offset| file.read_at_nowait(buffer, offset);
+            let read_at = |buffer: &mut [u8], offset| {
+                part.before_read(&**file, offset, buffer.len());
+                file.read_at_nowait(buffer, offset)
+            };
             if let Some(pieces) = self.source(part, &read_at).fetch(*place, &self.request)? {
                 return Ok(pieces);
             }
@@ -99,7 +115,12 @@ impl FileRead {
         for part in &self.parts {
             let file = match &part.file {
                 Some(file) => Arc::clone(file),
-                None => open(&*self.disk, &part.path)?,
+                None => {
+                    let file = open(&*self.disk, &part.path)?;
+                    self.look.check(&part.path)?;
+                    part.cache.keep(&file, &self.files);
+                    file
+                }
             };
             let place = match &part.read_from {
                 ReadFrom::Place(place) => *place,
@@ -112,7 +133,10 @@ impl FileRead {
                 }
             };
 
-            let read_at = |buffer: &mut [u8], offset| file.read_at(buffer, offset);
+            let read_at = |buffer: &mut [u8], offset| {
+                part.before_read(&*file, offset, buffer.len());
+                file.read_at(buffer, offset)
+            };
             if let Some(pieces) = self.source(part, &read_at).fetch(place, &self.request)? {
                 return Ok(pieces);
             }
@@ -261,6 +285,7 @@ impl TimestampSearch {
             is_dense: !self.has_gaps,
             epochs: &self.epochs,
             buffers: &self.buffers,
+            cache: None,
         };
         let SearchSegment { index, offsets, base, size, .. } = segment;
         let lookup = Lookup {
@@ -327,7 +352,15 @@ impl AbortedSearch {
                 // Everything below this was stable by then: later markers end later transactions.
                 entry.last_stable_offset >= self.to
             });
-            if is_done.map_err(|error| ReadError::io(path, error))? {
+            let failed = |error: std::io::Error| match error.kind() {
+                std::io::ErrorKind::InvalidData => ReadError::Corrupt {
+                    path: path.clone(),
+                    position: 0,
+                    problem: error.to_string(),
+                },
+                _ => ReadError::io(path, error),
+            };
+            if is_done.map_err(failed)? {
                 break;
             }
         }

@@ -43,7 +43,7 @@ impl RemoveJob {
         self
     }
 
-    /// Blocks. Run it on `Pool::Files`. A folder has lost its name then, and is gone unless the system keeps it.
+    /// Blocks. Run it on `Pool::Clean`. A folder has lost its name then, and is gone unless the system keeps it.
     ///
     /// # Errors
     /// The system's answer. A folder's removal can be run again; what is left otherwise is removed at the next start.

@@ -15,10 +15,11 @@ use engine::log::snapshot;
 use engine::log::transactions::Ended;
 use engine::{LeaderEpoch, Now, Offset};
 use wire::record::{Batch, Batches, EndMarker, Header, batch};
-use world::{File, OpenMode};
+use world::File;
 
 use super::{Admitted, PartitionLog, Written};
 use crate::error::{AppendError, is_full};
+use crate::job::write::create_empty;
 use crate::recover;
 use crate::segment::scan::end_marker;
 use crate::segment::{Segment, name};
@@ -41,9 +42,9 @@ pub fn detached(batch: BytesMut, request_bytes: usize) -> BytesMut {
 
 /// A batch that waits for the write.
 pub(super) struct Queued {
-    header: Header,
+    pub(super) header: Header,
     /// The batch, or `None` if it is the next one in the copies.
-    bytes: Option<Bytes>,
+    pub(super) bytes: Option<Bytes>,
     undo: Option<Undo>,
     ended: Option<Ended>,
 }
@@ -84,7 +85,8 @@ impl PartitionLog {
         if let Some(marker) = marker {
             self.producers.check_marker(&header, marker)?;
         }
-        self.enqueue(header, marker, bytes, now);
+        let bytes = bytes.freeze();
+        self.enqueue(header, marker, &bytes, || bytes.clone(), now);
         Ok(Admitted {
             base_offset,
             last_offset: header.last_offset(),
@@ -120,6 +122,23 @@ impl PartitionLog {
     /// # Errors
     /// When a batch is damaged or does not continue the log; those before it stay queued.
     pub fn admit_replica(&mut self, batches: &[u8], now: Now) -> Result<Offset, AppendError> {
+        self.admit_batches(batches, Bytes::copy_from_slice, now)
+    }
+
+    /// As [`Self::admit_replica`], but a log without readers writes large batches straight from the response.
+    pub fn admit_fetched(&mut self, batches: &Bytes, now: Now) -> Result<Offset, AppendError> {
+        match self.has_readers {
+            true => self.admit_replica(batches, now),
+            false => self.admit_batches(batches, |batch| batches.slice_ref(batch), now),
+        }
+    }
+
+    fn admit_batches(
+        &mut self,
+        batches: &[u8],
+        own: impl Fn(&[u8]) -> Bytes,
+        now: Now,
+    ) -> Result<Offset, AppendError> {
         self.check_in_service()?;
         for parsed in Batches::new(batches) {
             let parsed = match parsed {
@@ -143,7 +162,7 @@ impl PartitionLog {
             if header.leader_epoch < current {
                 return Err(AppendError::EpochWentBack { current, found: header.leader_epoch });
             }
-            self.enqueue(header, end_marker(&parsed), parsed.bytes(), now);
+            self.enqueue(header, end_marker(&parsed), parsed.bytes(), || own(parsed.bytes()), now);
         }
         Ok(self.queued_end())
     }
@@ -160,12 +179,15 @@ impl PartitionLog {
         self.queue.iter().map(|queued| queued.header.size).sum()
     }
 
-    /// Writes all that is queued, with one call per segment touched.
+    /// Writes all that is queued, with one call per segment touched. After [`Self::write_job`], it only completes that job.
     ///
     /// # Errors
     /// The log ends where [`engine::log::LogState::end`] says; of the round, treat all as failed. A full
     /// disk leaves it in service, anything else does not.
     pub fn write(&mut self, now: Now) -> Result<Written, AppendError> {
+        if let Some(staged) = self.staged.take() {
+            return self.complete(*staged, now);
+        }
         let mut done = Written { end: self.state.end(), ..Written::default() };
         if self.queue.is_empty() {
             return Ok(done);
@@ -211,7 +233,8 @@ impl PartitionLog {
         &mut self,
         header: Header,
         marker: Option<EndMarker>,
-        bytes: impl AsRef<[u8]> + Into<BytesMut>,
+        bytes: &[u8],
+        own: impl FnOnce() -> Bytes,
         now: Now,
     ) {
         self.heard_ms = now.wall_ms;
@@ -219,10 +242,10 @@ impl PartitionLog {
         let applied = self.producers.apply(&header, marker, now.wall_ms);
         let (undo, ended) = applied.map_or((None, None), |(undo, ended)| (Some(undo), ended));
         let bytes = if header.size < COPY_BELOW {
-            self.copy(bytes.as_ref());
+            self.copy(bytes);
             None
         } else {
-            Some(BytesMut::freeze(bytes.into()))
+            Some(own())
         };
         self.queue.push(Queued { header, bytes, undo, ended });
     }
@@ -244,43 +267,53 @@ impl PartitionLog {
         now: Now,
         done: &mut Written,
     ) -> io::Result<usize> {
-        let config = self.config.clone();
-        let rolls = |segment: &Segment, ahead: u64, header: &Header| {
-            let incoming = Incoming {
-                size: header.size,
-                last_offset: header.last_offset(),
-                max_timestamp: header.max_timestamp,
-            };
-            let active = segment.active(ahead, config.index_interval_bytes);
-            roll::must_roll(&active, &incoming, &config, now.wall_ms)
-        };
-        let first = &queue[0].header;
-        let begins_new = match self.segments.back() {
-            None => true,
-            // The log starts within the batch, and its empty segment where the log does.
-            Some(active) => first.base_offset < active.base || rolls(active, 0, first),
-        };
-        if begins_new {
-            self.begin_segment(self.base_for(first), queue, now)?;
+        let (new_base, count) = self.plan_run(queue, now);
+        if let Some(base) = new_base {
+            self.begin_segment(base, queue, now)?;
             done.rolled += 1;
-        }
-        let active = self.segments.back().expect("a segment was begun if there was none");
-        let mut count = 1;
-        let mut size = queue[0].header.size;
-        while let Some(next) = queue.get(count)
-            && !rolls(active, size as u64, &next.header)
-        {
-            size += next.header.size;
-            count += 1;
         }
         let run = &queue[..count];
         let mut rest = copied.clone();
         let buffers = gather(run, &mut rest);
         self.write_buffers(&buffers)?;
         *copied = rest;
+        done.bytes += buffers.iter().map(Bytes::len).sum::<usize>();
         self.take_run(run, buffers, now);
-        done.bytes += size;
         Ok(count)
+    }
+
+    /// Returns the base offset of a new segment if the first batch needs one, and how many batches fit its segment.
+    pub(super) fn plan_run(&self, queue: &[Queued], now: Now) -> (Option<Offset>, usize) {
+        let rolls = |segment: &Segment, ahead: usize, header: &Header| {
+            let incoming = Incoming {
+                size: header.size,
+                last_offset: header.last_offset(),
+                max_timestamp: header.max_timestamp,
+            };
+            let active = segment.active(ahead as u64, self.config.index_interval_bytes);
+            roll::must_roll(&active, &incoming, &self.config, now.wall_ms)
+        };
+        let first = &queue[0].header;
+        let fitting = |segment: &Segment| {
+            let (mut count, mut size) = (1, first.size);
+            while let Some(next) = queue.get(count)
+                && !rolls(segment, size, &next.header)
+            {
+                size += next.header.size;
+                count += 1;
+            }
+            count
+        };
+        match self.segments.back() {
+            // If the log starts within the batch, its empty segment starts too late.
+            Some(active) if first.base_offset >= active.base && !rolls(active, 0, first) => {
+                (None, fitting(active))
+            }
+            Some(_) | None => {
+                let base = self.base_for(first);
+                (Some(base), fitting(&Segment::new(base, now.wall_ms)))
+            }
+        }
     }
 
     /// Where the segment begins whose first batch this is: where the one before it ends, though in a copy of a compacted log
@@ -299,7 +332,7 @@ impl PartitionLog {
     }
 
     /// The run is in the file: it is part of the log from here on.
-    fn take_run(&mut self, run: &[Queued], buffers: Vec<Bytes>, now: Now) {
+    pub(super) fn take_run(&mut self, run: &[Queued], buffers: Vec<Bytes>, now: Now) {
         let interval = self.config.index_interval_bytes;
         let base = self.state.end();
         let active = self.segments.back_mut().expect("the caller wrote to it");
@@ -310,6 +343,9 @@ impl PartitionLog {
         }
         for queued in run {
             let gap = active.end..queued.header.base_offset;
+            if self.has_readers {
+                active.cache.add(active.size, &queued.header);
+            }
             active.take(&queued.header, interval);
             if let Some(ended) = queued.ended.filter(|ended| ended.is_abort) {
                 active.aborted.push(ended.into());
@@ -330,6 +366,9 @@ impl PartitionLog {
             self.tail.push(from, end, bytes);
             from = end;
         }
+        if !self.has_readers {
+            self.tail.trim(0);
+        }
         self.state.append(active.end);
         assert!(from == self.state.end(), "the buffers held the run");
     }
@@ -347,30 +386,44 @@ impl PartitionLog {
         }
         self.drop_empty_segment(base)?;
         let file = self.create_log_file(base)?;
+        self.add_segment(base, file, queue, now.wall_ms);
+        Ok(())
+    }
+
+    /// A snapshot of the producers without the effects of the batches in `queue`.
+    pub(super) fn snapshot_before(&self, queue: &[Queued]) -> Vec<u8> {
+        let mut producers = self.producers.clone();
+        for undo in queue.iter().rev().filter_map(|queued| queued.undo.clone()) {
+            producers.undo(undo);
+        }
+        snapshot::encode(&producers)
+    }
+
+    /// Seals the active segment and continues in a file that was just created.
+    pub(super) fn add_segment(
+        &mut self,
+        base: Offset,
+        file: Arc<dyn File>,
+        queue: &[Queued],
+        now_ms: i64,
+    ) {
         if let Some(sealed) = self.segments.back_mut() {
             sealed.index_time();
-            let mut producers = self.producers.clone();
-            for queued in queue.iter().rev() {
-                if let Some(undo) = &queued.undo {
-                    producers.undo(undo.clone());
-                }
-            }
-            self.unsynced.snapshots.push((base, snapshot::encode(&producers)));
+            self.unsynced.snapshots.push((base, self.snapshot_before(queue)));
             self.unsynced.snapshot_end = base;
             self.unsynced.since_snapshot = 0;
         }
-        let mut segment = Segment::new(base, now.wall_ms);
+        let mut segment = Segment::new(base, now_ms);
         segment.file = Some(file);
         if self.segments.is_empty() {
             // A deque would make room for four, and most logs have one.
             self.segments.reserve_exact(1);
         }
         self.segments.push_back(segment);
-        Ok(())
     }
 
     /// Lets go of the last segment if it is empty and the log does not go on at its beginning.
-    fn drop_empty_segment(&mut self, goes_on_at: Offset) -> io::Result<()> {
+    pub(super) fn drop_empty_segment(&mut self, goes_on_at: Offset) -> io::Result<()> {
         let is_unused = |last: &Segment| last.size == 0 && last.base != goes_on_at;
         if self.segments.back().is_some_and(is_unused)
             && let Some(unused) = self.segments.pop_back()
@@ -384,10 +437,7 @@ impl PartitionLog {
 
     /// The file of a segment that begins at `base`, empty.
     pub(super) fn create_log_file(&mut self, base: Offset) -> io::Result<Arc<dyn File>> {
-        let file = self.disk.open(&name::file(&self.dir, base, name::LOG), OpenMode::Create)?;
-        if !file.is_empty()? {
-            file.set_len(0)?;
-        }
+        let file = create_empty(&*self.disk, &name::file(&self.dir, base, name::LOG))?;
         self.unsynced.names = true;
         Ok(file)
     }
@@ -395,14 +445,19 @@ impl PartitionLog {
     pub(super) fn make_folder(&mut self) -> io::Result<()> {
         self.disk.create_dir_all(&self.dir)?;
         self.topic_file.make(&*self.disk, &self.dir, self.topic_id)?;
+        self.note_new_folder();
+        Ok(())
+    }
+
+    pub(super) fn note_new_folder(&mut self) {
         self.unsynced.folder = true;
         self.unsynced.names = true;
         self.unsynced.epochs |= !self.epochs.starts().is_empty();
-        Ok(())
     }
 
     /// Forgets what is queued for the next write: nobody waits for it any more.
     pub fn forget_queued(&mut self) {
+        self.revert_staged();
         for queued in self.queue.drain(..).rev() {
             if let Some(undo) = queued.undo {
                 self.producers.undo(undo);
@@ -412,7 +467,7 @@ impl PartitionLog {
     }
 
     /// Takes back what `queue` did, and cuts off what was written of it.
-    fn roll_back(&mut self, queue: &[Queued], error: &io::Error) -> AppendError {
+    pub(super) fn roll_back(&mut self, queue: &[Queued], error: &io::Error) -> AppendError {
         for queued in queue.iter().rev() {
             if let Some(undo) = &queued.undo {
                 self.producers.undo(undo.clone());
@@ -441,7 +496,7 @@ impl PartitionLog {
 
 /// The buffers of a run: neighbouring copies as one, large batches each for itself. `copied` loses what
 /// the run takes of it.
-fn gather(run: &[Queued], copied: &mut Bytes) -> Vec<Bytes> {
+pub(super) fn gather(run: &[Queued], copied: &mut Bytes) -> Vec<Bytes> {
     let mut buffers = Vec::new();
     let mut pending = 0;
     for queued in run {

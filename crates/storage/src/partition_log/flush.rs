@@ -1,9 +1,10 @@
 //! What makes written bytes safe, and the end of a log's use.
 
 use std::io;
+use std::sync::Arc;
 
 use engine::Offset;
-use engine::log::snapshot;
+use world::File;
 
 use super::PartitionLog;
 use crate::error::FlushError;
@@ -17,6 +18,10 @@ const SCANNED_BYTES_MAX: u64 = 64 << 10;
 
 /// A producer snapshot is due after so many bytes even without a roll, so that a restart replays no more.
 const SNAPSHOT_EVERY_BYTES: u64 = 64 << 20;
+/// New index entries of the active segment wait until there are this many. Recovery rebuilds the missing ones.
+const DEFERRED_ENTRIES_MAX: usize = 128;
+/// A replica without readers keeps this much of its active segment cached, for a failover.
+const CACHED_BYTES_MIN: u64 = 4 << 20;
 
 impl PartitionLog {
     /// What makes all that was written so far survive a power loss; `None` if it does, or if a job is
@@ -26,10 +31,7 @@ impl PartitionLog {
         if is_clean || self.unsynced.in_flight || self.failure.is_some() {
             return None;
         }
-        if self.unsynced.since_snapshot >= SNAPSHOT_EVERY_BYTES
-            && !self.producers.is_empty()
-            && self.queue.is_empty()
-        {
+        if self.unsynced.since_snapshot >= SNAPSHOT_EVERY_BYTES {
             self.snapshot_producers();
         }
         Some(self.make_flush_job(false))
@@ -110,9 +112,25 @@ impl PartitionLog {
 
     fn snapshot_producers(&mut self) {
         let end = self.state.end();
-        self.unsynced.snapshots.push((end, snapshot::encode(&self.producers)));
+        self.unsynced.snapshots.push((end, self.snapshot_before(&self.queue)));
         self.unsynced.snapshot_end = end;
         self.unsynced.since_snapshot = 0;
+    }
+
+    /// The file prefixes to drop from the page cache, which leaves it to the replicas that serve reads.
+    fn evictions(&mut self) -> Vec<(Arc<dyn File>, u64)> {
+        if self.has_readers || self.config.compact {
+            return Vec::new();
+        }
+        let dirty = self.segments.iter_mut().rev().take_while(|it| it.is_dirty());
+        dirty
+            .filter(|it| it.size >= it.evicted_size + 2 * CACHED_BYTES_MIN)
+            .filter_map(|segment| {
+                segment.evicted_size = segment.size - CACHED_BYTES_MIN;
+                segment.cache.forget(&(0..segment.evicted_size));
+                Some((segment.file.clone()?, segment.evicted_size))
+            })
+            .collect()
     }
 
     fn make_flush_job(&mut self, seals_all: bool) -> FlushJob {
@@ -122,9 +140,17 @@ impl PartitionLog {
         let last = self.segments.len().saturating_sub(1);
         for (index, segment) in self.segments.iter().enumerate() {
             let syncs_indexes = (seals_all || index < last) && !segment.indexes_synced;
+            let defers = !seals_all
+                && index == last
+                && segment.offsets.can_defer(DEFERRED_ENTRIES_MAX)
+                && segment.times.can_defer(DEFERRED_ENTRIES_MAX);
+            let (offsets, times) = match defers {
+                true => (None, None),
+                false => (segment.offsets.unwritten(), segment.times.unwritten()),
+            };
             let parts = [
-                (name::INDEX, segment.offsets.len(), segment.offsets.unwritten()),
-                (name::TIME_INDEX, segment.times.len(), segment.times.unwritten()),
+                (name::INDEX, segment.offsets.len(), offsets),
+                (name::TIME_INDEX, segment.times.len(), times),
                 (name::TXN_INDEX, segment.aborted.len(), segment.aborted.unwritten()),
             ];
             let has_index = parts.iter().any(|(_, _, unwritten)| unwritten.is_some());
@@ -146,8 +172,8 @@ impl PartitionLog {
             tickets.push(SegmentTicket {
                 base: segment.base,
                 size: segment.size,
-                offsets: segment.offsets.len(),
-                times: segment.times.len(),
+                offsets: if defers { 0 } else { segment.offsets.len() },
+                times: if defers { 0 } else { segment.times.len() },
                 aborted: segment.aborted.len(),
                 indexes_synced: syncs_indexes,
             });
@@ -155,6 +181,7 @@ impl PartitionLog {
         let writes_epochs =
             self.owes_epochs() || (seals_all && self.unsynced.epochs && !self.segments.is_empty());
         self.unsynced.in_flight = true;
+        let evictions = self.evictions();
         let unsynced = &mut self.unsynced;
         unsynced.snapshot_in_flight = unsynced.snapshots.first().map(|(offset, _)| *offset);
         if writes_epochs {
@@ -171,6 +198,7 @@ impl PartitionLog {
             dir: self.dir.clone(),
             logs,
             indexes,
+            evictions,
             snapshots: std::mem::take(&mut unsynced.snapshots),
             epochs: writes_epochs.then(|| self.epochs.encode()),
             ticket: FlushTicket { end: self.state.end(), segments: tickets },

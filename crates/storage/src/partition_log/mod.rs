@@ -3,6 +3,7 @@
 //! | what | file |
 //! | --- | --- |
 //! | batches in: checked, queued, written | `append` |
+//! | writes on another thread | `staged` |
 //! | batches out: from memory, or as a job | `read` |
 //! | what makes written bytes safe; the end of a log's use | `flush` |
 //! | the end goes back (a follower that diverged) | `truncate` |
@@ -27,6 +28,7 @@ use crate::job::FileRead;
 use crate::log_dir::Checkpoint;
 use crate::producer_share::ProducerShare;
 use crate::segment::Segment;
+use crate::segment::cache::FileBudget;
 use crate::swaps::Swaps;
 use crate::tail::Tail;
 use crate::topic_file::TopicFile;
@@ -36,6 +38,7 @@ mod compact;
 mod flush;
 mod read;
 mod remove;
+mod staged;
 mod tier;
 mod truncate;
 
@@ -51,6 +54,7 @@ pub struct PartitionLog {
     disk: Arc<dyn Disk>,
     buffers: Arc<Buffers>,
     topic_file: Arc<TopicFile>,
+    files: Arc<FileBudget>,
     dir: PathBuf,
     partition: TopicPartition,
     topic_id: TopicId,
@@ -66,6 +70,10 @@ pub struct PartitionLog {
     queue: Vec<Queued>,
     /// Small batches of the queue, one after the other.
     copied: BytesMut,
+    /// The first batches of the queue, while a job writes them.
+    staged: Option<Box<staged::Staged>>,
+    /// See [`Self::set_has_readers`].
+    has_readers: bool,
     unsynced: Unsynced,
     recovery_point: Offset,
     failure: Option<String>,
@@ -198,6 +206,7 @@ impl PartitionLog {
         disk: Arc<dyn Disk>,
         buffers: Arc<Buffers>,
         topic_file: Arc<TopicFile>,
+        files: Arc<FileBudget>,
         mut producer_share: ProducerShare,
         mut parts: Parts,
     ) -> Self {
@@ -208,6 +217,9 @@ impl PartitionLog {
             disk,
             buffers,
             topic_file,
+            files,
+            staged: None,
+            has_readers: true,
             dir: parts.dir,
             partition: parts.partition,
             topic_id: parts.topic_id,
@@ -309,6 +321,7 @@ impl PartitionLog {
     /// Whether a segment begins at `base`.
     pub fn has_segment_at(&self, base: Offset) -> bool {
         self.segments.iter().any(|segment| segment.base == base)
+            || self.staged.as_ref().is_some_and(|it| it.new_base == Some(base))
     }
 
     /// How many segments there are.
@@ -334,6 +347,7 @@ impl PartitionLog {
         let moved = self.state.commit(to);
         if moved {
             self.producers.commit(self.state.high_watermark());
+            self.tail.commit(self.state.high_watermark());
         }
         moved
     }
@@ -357,6 +371,11 @@ impl PartitionLog {
         self.tail.set_cap(cap);
     }
 
+    /// Sets whether this replica serves reads. If not, it keeps no tail and evicts flushed records from the page cache.
+    pub fn set_has_readers(&mut self, has_readers: bool) {
+        self.has_readers = has_readers;
+    }
+
     /// Closes the files of an idle log; they are opened again when needed.
     pub fn release_files(&mut self) {
         for segment in &mut self.segments {
@@ -371,6 +390,7 @@ impl PartitionLog {
     /// Open files, for the owner's bound.
     pub fn open_files(&self) -> usize {
         self.segments.iter().filter(|segment| segment.file.is_some()).count()
+            + usize::from(self.staged.is_some())
     }
 
     /// What the checkpoint files are to say of this log.

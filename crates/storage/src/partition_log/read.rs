@@ -1,6 +1,7 @@
 //! Batches out: from memory if they are there, else as a job that knows where to look.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use engine::Offset;
 
@@ -48,7 +49,26 @@ impl PartitionLog {
         }
         let (disk, buffers) = (self.disk.clone(), self.buffers.clone());
         let (epochs, has_gaps, look) = (self.epochs.clone(), self.has_gaps(), self.swaps.look());
-        Ok(Read::File(FileRead { disk, buffers, parts, request, epochs, has_gaps, look }))
+        Ok(Read::File(FileRead {
+            disk,
+            buffers,
+            files: Arc::clone(&self.files),
+            parts,
+            request,
+            epochs,
+            has_gaps,
+            look,
+        }))
+    }
+
+    /// Ages the read caches. A batch counts as verified until the second call after it was written or read.
+    pub fn expire_read_caches(&self) {
+        self.segments.iter().for_each(|segment| segment.cache.expire());
+    }
+
+    /// Records that a consumer is reading. Without one, few committed records stay in memory.
+    pub fn note_consumer(&mut self) {
+        self.tail.note_consumer();
     }
 
     /// Finds a record by time, or the time of one, among those that are here.
@@ -112,15 +132,20 @@ impl PartitionLog {
         let read_from = match segment.offsets.floor_in_memory(relative) {
             _ if relative <= 0 => ReadFrom::Place(Place::START),
             Some(entry) => ReadFrom::Place(Place::of(entry, segment.base)),
+            None if let Some(place) = segment.cache.place(from) => ReadFrom::Place(place),
             None => ReadFrom::Index(
                 name::file(&self.dir, segment.base, name::INDEX),
                 segment.offsets.view(false),
                 relative,
             ),
         };
+        let path = name::file(&self.dir, segment.base, name::LOG);
+        // While compaction swaps files, the cached log may not match the indexes on disk.
+        let cached = || segment.cache.file().filter(|_| self.swaps.look().check(&path).is_ok());
         SegmentPart {
-            path: name::file(&self.dir, segment.base, name::LOG),
-            file: segment.file.clone(),
+            file: segment.file.clone().or_else(cached),
+            cache: Arc::clone(&segment.cache),
+            path,
             base: segment.base,
             end: segment.end,
             size: segment.size,

@@ -9,7 +9,7 @@ use crate::segment::{Segment, name};
 
 impl PartitionLog {
     /// Plans retention and lets go of segments that are due; the start moves. `None` if none is. Run the
-    /// job on `Pool::Files`, after the checkpoints were written. Flush the log if it [`Self::owes_snapshots`] then.
+    /// job on `Pool::Clean`, after the checkpoints were written. Flush the log if it [`Self::owes_snapshots`] then.
     pub fn retain(&mut self, now: Now) -> Option<RemoveJob> {
         self.is_due = false;
         let (facts, copied) = (self.facts(), self.tiered);
@@ -53,6 +53,9 @@ impl PartitionLog {
     /// deletion of the same name.
     pub fn delete(self, unique: u128) -> RemoveJob {
         self.interrupt_compaction();
+        if let Some(staged) = &self.staged {
+            staged.job.stop();
+        }
         let parent = self.dir.parent().map(std::path::Path::to_owned).unwrap_or_default();
         let rest = format!(".{unique:032x}{}", name::DELETED_DIR);
         let aside = parent.join(name::aside(&self.partition, &rest));
@@ -66,6 +69,10 @@ impl PartitionLog {
 
     /// Begins a segment behind all that was written; says whether that worked. If not, it is tried again.
     pub(super) fn begin_next_segment(&mut self, now: Now) -> bool {
+        if self.staged.is_some() {
+            return false;
+        }
+
         let queue = std::mem::take(&mut self.queue);
         let begun = self.begin_segment(self.state.end(), &queue, now);
         self.queue = queue;

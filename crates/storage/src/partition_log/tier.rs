@@ -238,6 +238,7 @@ impl PartitionLog {
     /// Replaces all that is here by an empty segment, whose name keeps where the log goes on.
     pub(super) fn begin(&mut self, behind: Behind) -> io::Result<()> {
         let Behind { start, end, mut epochs, producers } = behind;
+        self.swaps.begin_truncation();
         epochs.truncate_end(end);
         epochs.truncate_start(start);
         let had_files = !self.segments.is_empty();

@@ -16,6 +16,7 @@ use crate::error::AppendError;
 use crate::log_dir::Checkpoint;
 use crate::recover;
 use crate::segment::lookup::check_entry;
+use crate::segment::mirror;
 use crate::segment::scan::{Depth, Scan};
 use crate::segment::{Segment, name};
 
@@ -96,6 +97,7 @@ impl PartitionLog {
     }
 
     fn cut(&mut self, to: Offset) -> io::Result<()> {
+        self.swaps.begin_truncation();
         while self.segments.len() > 1 && self.segments.back().is_some_and(|last| last.base >= to) {
             let gone = self.segments.pop_back().expect("there is more than one");
             recover::remove_segment(&*self.disk, &self.dir, gone.base)?;
@@ -174,7 +176,7 @@ impl PartitionLog {
         for segment in &self.segments {
             let Some(unwritten) = segment.aborted.unwritten() else { continue };
             let path = name::file(&self.dir, segment.base, name::TXN_INDEX);
-            let file = self.disk.open(&path, OpenMode::Create)?;
+            let file = mirror::open(&*self.disk, &path, OpenMode::Create)?;
             unwritten.write(&*file)?;
             file.sync_data()?;
             self.disk.sync_dir(&self.dir)?;

@@ -1,7 +1,8 @@
 //! Restores the transaction indexes when a log is opened.
 //!
 //! An index is synced before the recovery point or a producer snapshot moves past its entries. The replay from the
-//! snapshot supplies the later entries. A malformed index is rebuilt from an earlier snapshot.
+//! snapshot supplies the later entries. An index that is malformed or differs from its copy is rebuilt
+//! from an earlier snapshot.
 
 use std::collections::VecDeque;
 use std::io;
@@ -9,7 +10,7 @@ use std::io;
 use super::Opening;
 use super::folder::Folder;
 use super::producers::{Loaded, load_producers};
-use crate::segment::index::{AbortedEntry, Entries, read_all};
+use crate::segment::index::{AbortedEntry, Entries, Entry};
 use crate::segment::{Segment, name};
 
 /// Sets the abort entries of every segment. Blocks.
@@ -23,12 +24,18 @@ pub(super) fn restore(
     let mut earlier = None;
     for index in 0..segments.len() {
         let (base, end) = (segments[index].base, segments[index].end);
-        let (stored, extra_bytes) = match folder.indexes.contains(&(base, name::TXN_INDEX)) {
-            true => read_all::<AbortedEntry>(*disk, &name::file(dir, base, name::TXN_INDEX))?,
-            false => (Vec::new(), 0),
+        let read = |kind| {
+            folder
+                .indexes
+                .contains(&(base, kind))
+                .then(|| disk.read(&name::file(dir, base, kind)))
+                .transpose()
         };
+        let (bytes, copy) = (read(name::TXN_INDEX)?.unwrap_or_default(), read(name::TXN_COPY)?);
+        let stored: Vec<_> = bytes.chunks_exact(AbortedEntry::LEN).map(AbortedEntry::get).collect();
         let is_here = |entry: &AbortedEntry| (base..end).contains(&entry.last_offset);
-        let is_well_formed = extra_bytes == 0
+        let is_well_formed = bytes.len().is_multiple_of(AbortedEntry::LEN)
+            && copy.as_ref().is_none_or(|copy| *copy == bytes)
             && stored.is_sorted_by(|a, b| a.last_offset < b.last_offset)
             && stored
                 .iter()
@@ -45,7 +52,11 @@ pub(super) fn restore(
             base
         };
         let kept = stored.iter().take_while(|it| is_here(it) && it.last_offset < synced).count();
-        let mut entries = Entries::on_disk(kept, kept < stored.len() || extra_bytes > 0);
+        let mut entries = Entries::on_disk(kept, kept < stored.len() || !is_well_formed);
+        if kept > 0 && copy.is_none() {
+            // Kafka writes no copy.
+            disk.write_atomic(&name::file(dir, base, name::TXN_COPY), &bytes)?;
+        }
         for entry in replay.aborted.iter().filter(|it| is_here(it) && it.last_offset >= synced) {
             entries.push(*entry);
         }

@@ -45,7 +45,7 @@ impl Folder {
                 Some((base, name::LOG)) => folder.logs.push((base, entry.len)),
                 Some((offset, name::SNAPSHOT)) => folder.snapshots.push(offset),
                 Some((base, kind)) => {
-                    let kinds = [name::INDEX, name::TIME_INDEX, name::TXN_INDEX];
+                    let kinds = [name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_COPY];
                     if let Some(kind) = kinds.into_iter().find(|known| *known == kind) {
                         folder.indexes.insert((base, kind));
                     }
@@ -101,7 +101,7 @@ fn finish_swaps(disk: &dyn Disk, dir: &Path, entries: &[DirEntry]) -> io::Result
             let mut scan = Scan::new(&*file, 0, len, base..Offset::MAX, Depth::Headers);
             while scan.step()?.is_ok() {}
             let end = scan.next_offset();
-            let kinds = [name::LOG, name::INDEX, name::TIME_INDEX, name::TXN_INDEX];
+            let kinds = [name::LOG, name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_COPY];
             for other in entries {
                 if let Some((replaced, kind)) = name::parse(&other.name)
                     && kinds.contains(&kind)
@@ -124,7 +124,7 @@ pub(crate) fn remove_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::R
     let log = name::file(dir, base, name::LOG);
     let aside = name::file(dir, base, &format!("{}.{}", name::LOG, name::DELETED));
     forgive_missing(disk.rename(&log, &aside))?;
-    for kind in [name::INDEX, name::TIME_INDEX, name::TXN_INDEX] {
+    for kind in [name::INDEX, name::TIME_INDEX, name::TXN_INDEX, name::TXN_COPY] {
         forgive_missing(disk.remove_file(&name::file(dir, base, kind)))?;
     }
     forgive_missing(disk.remove_file(&aside))

@@ -17,6 +17,7 @@ use engine::{LeaderEpoch, Offset};
 use wire::record::{Batch, HEADER_LEN, Header};
 use world::buffers::Buffers;
 
+use super::cache::ReadCache;
 use crate::error::ReadError;
 use crate::partition_log::ReadRequest;
 use crate::segment::index::OffsetEntry;
@@ -57,24 +58,29 @@ pub(crate) struct Source<'a> {
     /// Which leader wrote what.
     pub(crate) epochs: &'a Epochs,
     pub(crate) buffers: &'a Arc<Buffers>,
+    /// Learns which batches were verified.
+    pub(crate) cache: Option<&'a ReadCache>,
 }
 
 /// Where a batch begins in a file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub(crate) position: u64,
+    /// Its first offset, if that is known. In a compacted log, this is a lower bound.
+    pub(crate) first: Option<Offset>,
     /// Its last offset, if that is known.
     pub(crate) last: Option<Offset>,
 }
 
 impl Place {
     /// The file's first batch.
-    pub(crate) const START: Self = Self { position: 0, last: None };
+    pub(crate) const START: Self = Self { position: 0, first: None, last: None };
 
     /// As an index of the segment that begins with `base` says.
     pub(crate) fn of(entry: Option<OffsetEntry>, base: Offset) -> Self {
         entry.map_or(Self::START, |entry| Self {
             position: u64::from(entry.position),
+            first: None,
             last: Some(base + Offset::from(entry.offset)),
         })
     }
@@ -132,11 +138,15 @@ impl Source<'_> {
         place: Place,
         request: &ReadRequest,
     ) -> Result<Option<Vec<Bytes>>, ReadError> {
-        let Place { position, last } = place;
+        let Place { position, first, last } = place;
         let mut pieces = Vec::new();
         let mut taken = 0;
         let mut at = position;
-        let mut expected = Expected { from: self.base, last, is_exact: position == 0 };
+        let mut expected = Expected {
+            from: first.unwrap_or(self.base),
+            last,
+            is_exact: position == 0 || first.is_some(),
+        };
         let wish = request.max_bytes.saturating_add(SLACK);
         let mut piece = self.load(at, HEADER_LEN, wish.min(BUFFER_BYTES))?;
         // Where a batch was passed over that seemed to lie before what is wanted.
@@ -188,9 +198,12 @@ impl Source<'_> {
             }
             let bytes = piece.get(at, header.size).expect("it was loaded above");
             let verified = Batch::parse(bytes).and_then(|batch| batch.verify());
-            match verified {
+            match verified.map_err(|error| self.corrupt(at, error)) {
                 Err(_) if taken > 0 => break,
-                verified => verified.map_err(|error| self.corrupt(at, error))?,
+                verified => verified?,
+            }
+            if let Some(cache) = self.cache {
+                cache.add(at, &header);
             }
             expected = Expected::behind(&header);
             at = next;
@@ -320,6 +333,9 @@ impl Source<'_> {
     }
 
     fn corrupt(&self, position: u64, problem: impl std::fmt::Display) -> ReadError {
+        if let Some(cache) = self.cache {
+            cache.forget(&(0..u64::MAX));
+        }
         ReadError::Corrupt { path: self.path.to_owned(), position, problem: problem.to_string() }
     }
 }

@@ -20,6 +20,8 @@ use engine::Offset;
 use engine::log::transactions::Ended;
 use world::{Disk, File, OpenMode};
 
+use super::mirror;
+
 /// Entries of one index that stay in memory once they are on disk: 64 MiB of log at Kafka's interval.
 pub(crate) const HOT_ENTRIES_MAX: usize = 16_384;
 
@@ -185,6 +187,12 @@ impl<T: Entry> Entries<T> {
         self.written >= self.len() && !self.needs_cut
     }
 
+    /// Whether the file is a valid prefix that lacks fewer than `count` entries.
+    pub(crate) fn can_defer(&self, count: usize) -> bool {
+        let has_file = self.written > 0 || self.len() == 0;
+        has_file && !self.needs_cut && self.len() - self.written < count
+    }
+
     /// The entries that the file lacks, where they go, and whether it must be cut there first.
     pub(crate) fn unwritten(&self) -> Option<Unwritten> {
         if self.is_written() {
@@ -291,7 +299,7 @@ impl<T: Entry> EntriesView<T> {
         if self.in_file == 0 {
             return Ok(None);
         }
-        let file = disk.open(path, OpenMode::Read)?;
+        let file = mirror::open(disk, path, OpenMode::Read)?;
         let (mut low, mut high) = (0, self.in_file);
         let mut found = None;
         while low < high {
@@ -325,7 +333,7 @@ impl<T: Entry> EntriesView<T> {
     ) -> io::Result<bool> {
         const ENTRIES_PER_READ: usize = 512;
         if self.in_file > 0 {
-            let file = disk.open(path, OpenMode::Read)?;
+            let file = mirror::open(disk, path, OpenMode::Read)?;
             let (mut low, mut high) = (0, self.in_file);
             while low < high {
                 let middle = low + (high - low) / 2;
@@ -350,7 +358,7 @@ impl<T: Entry> EntriesView<T> {
     pub(crate) fn all(&self, disk: &dyn Disk, path: &Path) -> io::Result<Vec<T>> {
         let mut all = Vec::with_capacity(self.in_file + self.memory.len());
         if self.in_file > 0 {
-            let file = disk.open(path, OpenMode::Read)?;
+            let file = mirror::open(disk, path, OpenMode::Read)?;
             let mut bytes = vec![0; self.in_file * T::LEN];
             file.read_exact_at(&mut bytes, 0)?;
             all.extend(bytes.chunks_exact(T::LEN).map(T::get));

@@ -7,6 +7,8 @@
 //! | index lookups, checked against the log | `lookup` |
 //! | walking the batches of a file | `scan` |
 //! | reading batches for a fetch | `fetch` |
+//! | recently verified batches | `cache` |
+//! | the copy of the transaction index | `mirror` |
 //! | finding a record by its time | `search` |
 
 use std::io;
@@ -21,9 +23,11 @@ use world::{Disk, File, OpenMode};
 
 use crate::job::Old;
 
+pub(crate) mod cache;
 pub(crate) mod fetch;
 pub(crate) mod index;
 pub(crate) mod lookup;
+pub(crate) mod mirror;
 pub(crate) mod name;
 pub(crate) mod scan;
 pub(crate) mod search;
@@ -63,6 +67,9 @@ pub(crate) struct Segment {
     /// The index files survive a power loss. Those of the active segment need not: they are built again.
     pub indexes_synced: bool,
     pub file: Option<Arc<dyn File>>,
+    pub cache: Arc<cache::ReadCache>,
+    /// Bytes below this position were dropped from the page cache.
+    pub evicted_size: u64,
 }
 
 impl Segment {
@@ -84,6 +91,8 @@ impl Segment {
             since_entry: 0,
             indexes_synced: false,
             file: None,
+            cache: Arc::default(),
+            evicted_size: 0,
         }
     }
 

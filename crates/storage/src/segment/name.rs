@@ -12,6 +12,7 @@ pub(crate) const INDEX: &str = "index";
 pub(crate) const TIME_INDEX: &str = "timeindex";
 /// Aborted transactions.
 pub(crate) const TXN_INDEX: &str = "txnindex";
+pub(crate) const TXN_COPY: &str = "txncopy";
 /// Producers below an offset.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 /// Suffix of a segment's file that is about to be removed.

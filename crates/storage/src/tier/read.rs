@@ -183,6 +183,7 @@ impl BucketSegment {
             is_dense: self.notes.is_dense,
             epochs: &self.epochs,
             buffers: &self.buffers,
+            cache: None,
         }
     }
 }

@@ -10,11 +10,19 @@ use bytes::{Bytes, BytesMut};
 pub struct Records {
     first: Bytes,
     others: Vec<Bytes>,
+    /// The length of [external](Self::external) records.
+    pub(super) external: usize,
 }
 
 impl Records {
     /// No records.
-    pub const EMPTY: Self = Self { first: Bytes::new(), others: Vec::new() };
+    pub const EMPTY: Self = Self { first: Bytes::new(), others: Vec::new(), external: 0 };
+
+    /// Stands for `len` bytes that the sender supplies from a file. They count in the encoded lengths, and an empty
+    /// segment marks their place. The other methods see no bytes.
+    pub fn external(len: usize) -> Self {
+        Self { first: Bytes::new(), others: Vec::new(), external: len }
+    }
 
     /// Length in bytes.
     pub fn len(&self) -> usize {
@@ -55,7 +63,7 @@ impl Records {
 
 impl From<Bytes> for Records {
     fn from(bytes: Bytes) -> Self {
-        Self { first: bytes, others: Vec::new() }
+        Self { first: bytes, others: Vec::new(), external: 0 }
     }
 }
 

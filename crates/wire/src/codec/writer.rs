@@ -45,7 +45,7 @@ impl Segments {
         self.len == 0
     }
 
-    /// The segments, in order; none is empty.
+    /// The segments, in order. An empty one stands for [`Records::external`].
     pub fn as_slice(&self) -> &[Bytes] {
         &self.parts
     }
@@ -271,7 +271,12 @@ impl Writer {
 
     /// Writes records.
     pub fn records(&mut self, flexible: bool, value: &Records) -> Result<(), EncodeError> {
-        self.count(flexible, value.len())?;
+        self.count(flexible, value.external + value.len())?;
+        if value.external > 0 {
+            self.cut();
+            self.parts_len += value.external;
+            self.parts.push(Part::Shared(Bytes::new()));
+        }
         for chunk in value.chunks() {
             self.raw(chunk);
         }

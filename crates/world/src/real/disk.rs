@@ -3,7 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, Read, Write};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::SystemTime;
 
 use rustix::io::Errno;
 
+use super::deferred_close::DeferredClose;
 use crate::disk::{DirEntry, Disk, File, LockGuard, OpenMode, Space, TooManyFiles};
 
 use super::platform;
@@ -58,7 +59,7 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile(options.open(path).map_err(at(path))?)))
+        Ok(Arc::new(RealFile(DeferredClose::new(options.open(path).map_err(at(path))?))))
     }
 
     /// Reads to the end: pipes and the files in `/proc` and cgroups report a length of 0.
@@ -93,7 +94,7 @@ impl Disk for RealDisk {
 
     fn link(&self, file: &dyn File, path: &Path) -> io::Result<()> {
         let descriptor = file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
-        platform::link(descriptor, path).map_err(at(path))
+        platform::link(descriptor.as_raw_fd(), path).map_err(at(path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -189,7 +190,7 @@ struct RealLock {
 
 impl LockGuard for RealLock {}
 
-struct RealFile(fs::File);
+struct RealFile(DeferredClose);
 
 impl File for RealFile {
     fn write_all_at(&self, buffers: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
@@ -205,11 +206,11 @@ impl File for RealFile {
             let written = if done > 0 {
                 // The rest of a buffer that was cut: rare, so one call of its own is fine.
                 rustix::io::retry_on_intr(|| {
-                    rustix::io::pwrite(&self.0, &buffers[next][done..], offset)
+                    rustix::io::pwrite(&*self.0, &buffers[next][done..], offset)
                 })
             } else {
                 let round = &buffers[next..buffers.len().min(next + IOV_MAX)];
-                rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, round, offset))
+                rustix::io::retry_on_intr(|| rustix::io::pwritev(&*self.0, round, offset))
             }?;
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
@@ -266,8 +267,12 @@ impl File for RealFile {
         platform::forget(&self.0, offset, len);
     }
 
-    fn descriptor(&self) -> Option<i32> {
-        Some(self.0.as_raw_fd())
+    fn is_resident(&self, offset: u64, len: u64) -> bool {
+        platform::is_resident(&self.0, offset, len)
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.0.as_fd())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs::{File, read_dir, read_to_string};
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::time::Duration;
 
@@ -127,6 +128,41 @@ pub(super) fn fill_random(mut bytes: &mut [u8]) -> io::Result<()> {
         bytes = &mut bytes[filled..];
     }
     Ok(())
+}
+
+/// Whether every page of a range is cached. Needs `cachestat` (Linux 6.5); without it the answer is `false`.
+pub(super) fn is_resident(file: &File, offset: u64, len: u64) -> bool {
+    /// The same on x86-64 and AArch64.
+    const SYS_CACHESTAT: libc::c_long = 451;
+    let range = [offset, len];
+    // Pages that are cached, dirty, under writeback, evicted and recently evicted.
+    let mut counts = [0_u64; 5];
+    #[expect(unsafe_code, reason = "no dependency wraps this system call")]
+    // SAFETY: the arrays have the layouts of `cachestat_range` and `cachestat`, and outlive the call. `sysconf`
+    // has no preconditions.
+    let (result, page) = unsafe {
+        (
+            libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0),
+            libc::sysconf(libc::_SC_PAGESIZE),
+        )
+    };
+    let page = page.unsigned_abs();
+    result == 0 && counts[0] == (offset + len).div_ceil(page) - offset / page
+}
+
+pub(super) fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    mut offset: u64,
+    len: usize,
+) -> io::Result<usize> {
+    Ok(rustix::io::retry_on_intr(|| rustix::fs::sendfile(socket, file, Some(&mut offset), len))?)
+}
+
+/// Gives the calling thread about a third of the CPU weight of the others. A truncation may wait for its work, so it
+/// must not starve.
+pub(super) fn lower_thread_priority() {
+    let _ = rustix::process::nice(5);
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::World;
 
 mod clock;
+mod deferred_close;
 mod dice;
 mod disk;
 mod net;

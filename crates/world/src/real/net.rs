@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -11,7 +11,9 @@ use std::time::Duration;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::platform;
 use crate::clock::LocalFuture;
+use crate::disk::File;
 use crate::net::{Incoming, Listener, Net, Stream};
 
 /// The machine's network.
@@ -181,8 +183,26 @@ impl Stream for RealStream {
         self.local
     }
 
-    fn descriptor(&self) -> Option<i32> {
-        Some(self.socket.as_raw_fd())
+    fn sends_files(&self) -> bool {
+        cfg!(target_os = "linux")
+    }
+
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &dyn File,
+        offset: u64,
+        len: usize,
+    ) -> Poll<io::Result<usize>> {
+        let file = file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
+        loop {
+            ready!(self.socket.poll_write_ready(cx))?;
+            let send = || platform::send_file(self.socket.as_fd(), file, offset, len);
+            match self.socket.try_io(tokio::io::Interest::WRITABLE, send) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                sent => return Poll::Ready(sent),
+            }
+        }
     }
 
     fn reset_when_dropped(&self, resets: bool) {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -52,6 +53,23 @@ pub(super) fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(bytes)
 }
 
+/// Unknown, so every read is verified.
+pub(super) fn is_resident(_file: &File, _offset: u64, _len: u64) -> bool {
+    false
+}
+
+pub(super) fn send_file(
+    _socket: BorrowedFd<'_>,
+    _file: BorrowedFd<'_>,
+    _offset: u64,
+    _len: usize,
+) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// The priority belongs to the whole process here.
+pub(super) fn lower_thread_priority() {}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,5 +94,15 @@ mod tests {
         assert_eq!(read_cached(&file, &mut read, 1).unwrap(), 2);
         assert_eq!(&read, b"bc");
         assert_eq!(file.metadata().unwrap().len(), 3);
+    }
+
+    #[test]
+    fn zero_copy_is_unavailable() {
+        use std::os::fd::AsFd;
+
+        let file = tempfile::tempfile().unwrap();
+        lower_thread_priority();
+        assert!(!is_resident(&file, 0, 1));
+        assert!(send_file(file.as_fd(), file.as_fd(), 0, 1).is_err());
     }
 }

@@ -11,7 +11,7 @@ use super::platform;
 use crate::clock::LocalFuture;
 use crate::tasks::{Pool, ShardHandle, Tasks, Usage};
 
-/// Threads of one pool.
+/// Threads of one pool, on a machine with up to this many cores.
 pub const POOL_THREADS_MAX: usize = 4;
 
 /// Work that may wait in one pool. Beyond it the submitter does the work itself: that slows down who
@@ -22,13 +22,21 @@ pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 /// end when their main future does.
 pub struct RealTasks {
     cores: usize,
-    pools: [Workers; 4],
+    pools: [Workers; 5],
 }
 
 impl RealTasks {
     /// Threads for a machine with `cores` cores (at least one).
     pub fn new(cores: usize) -> Self {
-        let pools = ["flush", "read", "files", "clean"].map(Workers::new);
+        let threads = cores.max(POOL_THREADS_MAX);
+        let pools = [
+            // Flushes wait for the disk, which merges those that arrive together.
+            Workers::new("flush", 4 * threads, || {}),
+            Workers::new("read", threads, || {}),
+            Workers::new("files", threads, || {}),
+            Workers::new("clean", POOL_THREADS_MAX, platform::lower_thread_priority),
+            Workers::new("write", threads, || {}),
+        ];
         Self { cores: cores.max(1), pools }
     }
 }
@@ -63,6 +71,7 @@ impl Tasks for RealTasks {
             Pool::Read => &self.pools[1],
             Pool::Files => &self.pools[2],
             Pool::Clean => &self.pools[3],
+            Pool::Write => &self.pools[4],
         };
         workers.run(work);
     }
@@ -99,6 +108,8 @@ type Work = Box<dyn FnOnce() + Send>;
 struct Workers {
     name: &'static str,
     shared: Arc<Shared>,
+    threads_max: usize,
+    on_thread_start: fn(),
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -122,8 +133,14 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Workers {
-    fn new(name: &'static str) -> Self {
-        Self { name, shared: Arc::default(), threads: Mutex::default() }
+    fn new(name: &'static str, threads_max: usize, on_thread_start: fn()) -> Self {
+        Self {
+            name,
+            threads_max,
+            on_thread_start,
+            shared: Arc::default(),
+            threads: Mutex::default(),
+        }
     }
 
     fn run(&self, work: Work) {
@@ -134,7 +151,7 @@ impl Workers {
         }
         queue.waiting.push_back(work);
         // Not just `idle == 0`: an idle thread that was told to wake may not have counted itself out.
-        if queue.waiting.len() > queue.idle && queue.threads < POOL_THREADS_MAX {
+        if queue.waiting.len() > queue.idle && queue.threads < self.threads_max {
             queue.threads += 1;
             drop(queue);
             self.start_thread();
@@ -147,7 +164,12 @@ impl Workers {
     fn start_thread(&self) {
         let shared = Arc::clone(&self.shared);
         let name = self.name.to_owned();
-        match thread::Builder::new().name(name).spawn(move || shared.work()) {
+        let on_start = self.on_thread_start;
+        let run = move || {
+            on_start();
+            shared.work();
+        };
+        match thread::Builder::new().name(name).spawn(run) {
             Ok(thread) => locked(&self.threads).push(thread),
             Err(error) => {
                 tracing::error!(pool = self.name, "cannot start a pool thread: {error}");
@@ -236,13 +258,13 @@ mod tests {
         for _ in 0..POOL_THREADS_MAX {
             let gate = Arc::clone(&gate);
             // Each ends when `open` is dropped.
-            tasks.run(Pool::Flush, Box::new(move || assert!(locked(&gate).recv().is_err())));
+            tasks.run(Pool::Files, Box::new(move || assert!(locked(&gate).recv().is_err())));
         }
         let (tell, told) = mpsc::channel();
         for _ in 0..POOL_QUEUE_MAX + POOL_THREADS_MAX + 1 {
             let tell = tell.clone();
             tasks.run(
-                Pool::Flush,
+                Pool::Files,
                 Box::new(move || tell.send(thread::current().id()).expect("it is received below")),
             );
         }

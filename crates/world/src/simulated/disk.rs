@@ -1,6 +1,6 @@
 //! A host's disk as its process reaches it, and as the storm breaks it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -28,6 +28,8 @@ struct DriveState {
     locks: BTreeMap<Inode, u64>,
     /// When files were written to, by a clock that is right.
     modified_ms: BTreeMap<Inode, i64>,
+    /// Bytes that were corrupted on the medium. Only an evicted page shows that, so they are not resident.
+    evicted: BTreeSet<(Inode, u64)>,
     boot: u64,
 }
 
@@ -50,6 +52,7 @@ impl Drive {
                 faults: Faults::default(),
                 locks: BTreeMap::new(),
                 modified_ms: BTreeMap::new(),
+                evicted: BTreeSet::new(),
                 boot: 1,
             }),
         }
@@ -334,6 +337,16 @@ impl File for SimulatedFile {
         })
     }
 
+    fn is_resident(&self, offset: u64, len: u64) -> bool {
+        let state = locked(&self.drive.state);
+        state.volume.len(self.inode).is_ok_and(|end| offset + len <= end)
+            && state
+                .evicted
+                .range((self.inode, offset)..(self.inode, offset + len))
+                .next()
+                .is_none()
+    }
+
     fn forget_cached(&self, offset: u64, len: u64) {
         // A hint: nobody is told.
         let _ = self.act(format_args!("forget {offset} +{len}"), |state| {
@@ -388,6 +401,7 @@ impl DiskControl {
             assert!(state.locks.is_empty(), "the disk of a process is not replaced");
             state.volume = Volume::new(state.volume.capacity());
             state.modified_ms.clear();
+            state.evicted.clear();
         });
     }
 
@@ -399,6 +413,7 @@ impl DiskControl {
         self.core.record(&self.name, format_args!("fault: rot {} @{offset}.{bit}", path.display()));
         let mut state = locked(&self.drive.state);
         let inode = state.volume.find(path).ok_or(io::ErrorKind::NotFound)?;
+        state.evicted.insert((inode, offset));
         state.volume.rot(inode, offset, bit)
     }
 

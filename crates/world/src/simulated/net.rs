@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 use crate::clock::LocalFuture;
+use crate::disk::File;
 use crate::net::{Incoming, Listener, Net, Stream};
 
 use super::host::{HostId, Process};
@@ -168,6 +169,23 @@ impl std::fmt::Display for SimulatedStream {
 }
 
 impl Stream for SimulatedStream {
+    fn sends_files(&self) -> bool {
+        true
+    }
+
+    /// Reads the file at the time of each partial write, as the kernel does.
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &dyn File,
+        offset: u64,
+        len: usize,
+    ) -> Poll<io::Result<usize>> {
+        let mut bytes = vec![0; len.min(64 << 10)];
+        let read = file.read_at(&mut bytes, offset)?;
+        Pin::new(self).poll_write(cx, &bytes[..read])
+    }
+
     fn peer(&self) -> SocketAddr {
         self.end.peer
     }

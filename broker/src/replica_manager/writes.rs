@@ -1,0 +1,105 @@
+//! Chooses between the shard and the write pool for each append, and bounds recovery by bytes (ADR 0021).
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use storage::WriteJob;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use world::Pool;
+use world::tasks::{Turns, blocking, spawn_local};
+
+use super::ReplicaManager;
+use crate::partition::{PartitionRef, current_flush_ended, flush_all};
+
+/// A write on the shard that takes this long has probably waited for the journal or for writeback.
+const STALL: Duration = Duration::from_millis(10);
+/// How long all writes use the pool after a stall.
+const STALL_BACKOFF: Duration = Duration::from_secs(1);
+/// After this many bytes, a shard flushes and checkpoints without waiting for the timers.
+const CHECKPOINT_BYTES: u64 = 256 << 20;
+/// A batch counts as verified for one to two of these intervals.
+const READ_CACHE_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Writes {
+    stalled_until: Cell<Duration>,
+    since_checkpoint: Cell<u64>,
+    checkpoint_due: Notify,
+}
+
+impl ReplicaManager {
+    /// Writes a partition's queue. Returns the task that does so, if this call started one.
+    pub(crate) fn start_write(self: &Rc<Self>, partition: &PartitionRef) -> Option<JoinHandle<()>> {
+        if partition.borrow().is_writing {
+            return None;
+        }
+        let mut next = Some(self.write_or_offload(partition)?);
+        partition.borrow_mut().is_writing = true;
+        self.track_files(partition);
+        let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
+        Some(spawn_local(async move {
+            while let Some(job) = next.take() {
+                blocking(&*replicas.node.world.tasks, Pool::Write, move || job.run()).await;
+                replicas.write(&partition);
+                if partition.borrow().log.queued_bytes() > 0 {
+                    next = replicas.write_or_offload(&partition);
+                }
+                replicas.trim_tails();
+            }
+            partition.borrow_mut().is_writing = false;
+        }))
+    }
+
+    fn write_or_offload(&self, partition: &PartitionRef) -> Option<WriteJob> {
+        let start = self.now();
+        let is_stalled = start.tick < self.writes.stalled_until.get();
+        let min_bytes = if is_stalled { 0 } else { self.logs.write_offload_min_bytes };
+        let job = partition.borrow_mut().log.write_job(min_bytes, start);
+        if job.is_none() {
+            self.write(partition);
+            let end = self.node.world.clock.tick();
+            if end >= start.after(STALL) {
+                self.writes.stalled_until.set(end + STALL_BACKOFF);
+            }
+        }
+        job
+    }
+
+    pub(super) fn count_written(&self, bytes: u64) {
+        self.logs.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut total = self.writes.since_checkpoint.get() + bytes;
+        if total >= CHECKPOINT_BYTES {
+            self.writes.checkpoint_due.notify_one();
+            total = 0;
+        }
+        self.writes.since_checkpoint.set(total);
+    }
+
+    /// Limits what a restart has to verify, as long as the disk keeps up.
+    pub(crate) async fn checkpoint_by_bytes(self: Rc<Self>) {
+        loop {
+            self.writes.checkpoint_due.notified().await;
+            let due = self.unflushed.borrow().clone();
+            flush_all(&self.logs, due.clone()).await;
+            for partition in &due {
+                current_flush_ended(partition).await;
+            }
+            // The periodic checkpoint reports failures.
+            let _ = self.checkpoints.write().await;
+        }
+    }
+
+    pub(crate) async fn expire_read_caches(self: Rc<Self>) {
+        let mut turns = Turns::after_each(1024);
+        loop {
+            self.node.world.clock.sleep(READ_CACHE_INTERVAL).await;
+            for partition in self.open_partitions() {
+                partition.borrow().log.expire_read_caches();
+                turns.step().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Zero-copy reads: recently verified batches that go from the page cache to a socket (ADR 0021).
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use engine::Offset;
+use world::Stream;
+
+use super::FileRead;
+use crate::segment::cache::{CachedFile, ReadCache};
+use crate::swaps::Look;
+
+/// The most that one call checks and sends.
+const SEND_BYTES_MAX: usize = 1 << 20;
+
+/// Whole batches in a segment's file that have yet to be sent.
+pub struct FileRange {
+    file: Arc<CachedFile>,
+    cache: Arc<ReadCache>,
+    look: Look,
+    bytes: Range<u64>,
+    next_offset: Offset,
+}
+
+impl FileRead {
+    /// Returns at least `min_bytes` of the requested batches, if they need no verification. They must be committed:
+    /// a socket still refers to the file's pages after the send.
+    ///
+    /// Otherwise this may shorten the read, so that the next one starts at a known position.
+    pub fn verified_range(&mut self, min_bytes: usize) -> Option<FileRange> {
+        let part = self.parts.first()?;
+        let (run, has_more) = part.cache.run(&self.request)?;
+        let len = run.bytes.end - run.bytes.start;
+        if len < min_bytes as u64 {
+            return None;
+        }
+        let file = part.file.as_ref().filter(|_| run.offsets.start >= self.request.from);
+        let Some(file) = file else {
+            if has_more {
+                self.request.limit = run.offsets.end;
+            }
+            return None;
+        };
+        if !file.is_resident(run.bytes.start, len) {
+            part.cache.forget(&(0..u64::MAX));
+            return None;
+        }
+        Some(FileRange {
+            file: part.cache.keep(file, &self.files)?,
+            cache: Arc::clone(&part.cache),
+            look: self.look.clone(),
+            bytes: run.bytes,
+            next_offset: run.offsets.end,
+        })
+    }
+}
+
+impl FileRange {
+    /// The bytes that are left to send.
+    pub fn remaining(&self) -> usize {
+        usize::try_from(self.bytes.end - self.bytes.start).expect("a segment is below 2 GiB")
+    }
+
+    /// The offset after the last batch.
+    pub fn next_offset(&self) -> Offset {
+        self.next_offset
+    }
+
+    /// Sends a part of the range and returns its length. If the log was truncated or a page evicted, it fails, and the
+    /// caller must close the connection.
+    pub fn poll_send(
+        &mut self,
+        stream: &mut dyn Stream,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let (file, start) = (&*self.file.file, self.bytes.start);
+        let len = self.remaining().min(SEND_BYTES_MAX);
+        let Some(_guard) = self.look.block_truncation() else {
+            return Poll::Ready(Err(io::Error::other("the log was truncated during a fetch")));
+        };
+        if !file.is_resident(start, len as u64) {
+            self.cache.forget(&(0..u64::MAX));
+            return Poll::Ready(Err(io::Error::other(
+                "records left the page cache during a fetch",
+            )));
+        }
+        let sent = ready!(stream.poll_send_file(cx, file, start, len))?;
+        self.bytes.start += sent as u64;
+        Poll::Ready(Ok(sent))
+    }
+}

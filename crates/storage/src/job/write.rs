@@ -1,0 +1,67 @@
+//! An append that runs in the write pool.
+
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use world::{Disk, File, OpenMode};
+
+/// Writes queued batches to their segment's file. They join the log at its next [`crate::PartitionLog::write`].
+#[derive(Clone)]
+pub struct WriteJob(Arc<Mutex<State>>);
+
+struct State {
+    pending: Option<Append>,
+    outcome: Option<Outcome>,
+}
+
+/// Opens or creates a segment's file.
+pub(crate) type Open = Box<dyn FnOnce() -> io::Result<Arc<dyn File>> + Send>;
+
+/// The file if it could be opened, and the result of the write.
+pub(crate) type Outcome = io::Result<(Arc<dyn File>, io::Result<()>)>;
+
+struct Append {
+    open: Open,
+    position: u64,
+    buffers: Vec<Bytes>,
+}
+
+impl WriteJob {
+    pub(crate) fn new(open: Open, position: u64, buffers: Vec<Bytes>) -> Self {
+        let pending = Some(Append { open, position, buffers });
+        Self(Arc::new(Mutex::new(State { pending, outcome: None })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Blocks. Does nothing if the job has run or was cancelled.
+    pub fn run(&self) {
+        let mut state = self.state();
+        let Some(Append { open, position, buffers }) = state.pending.take() else { return };
+        state.outcome = Some(open().map(|file| {
+            let slices: Vec<_> = buffers.iter().map(|bytes| IoSlice::new(bytes)).collect();
+            let written = file.write_all_at(&slices, position);
+            (file, written)
+        }));
+    }
+
+    /// Waits for the job if it is running. If it has not started, cancels it and returns `None`.
+    pub(crate) fn stop(&self) -> Option<Outcome> {
+        let mut state = self.state();
+        state.pending = None;
+        state.outcome.take()
+    }
+}
+
+/// Creates a file, or empties one that was left at its path.
+pub(crate) fn create_empty(disk: &dyn Disk, path: &Path) -> io::Result<Arc<dyn File>> {
+    let file = disk.open(path, OpenMode::Create)?;
+    if !file.is_empty()? {
+        file.set_len(0)?;
+    }
+    Ok(file)
+}

@@ -1,0 +1,123 @@
+//! Writes on another thread (ADR 0021).
+//!
+//! The batches stay queued while a job writes them past the end of the active segment, or to a new one. Reads and
+//! flushes do not count those bytes until the owner completes the job. More batches may be queued meanwhile.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use engine::{Now, Offset};
+use world::{File, OpenMode};
+
+use super::append::gather;
+use super::{PartitionLog, Written};
+use crate::error::AppendError;
+use crate::job::write::{Open, WriteJob, create_empty};
+use crate::segment::name;
+
+pub(super) struct Staged {
+    pub(super) job: WriteJob,
+    /// The segment that the job creates.
+    pub(super) new_base: Option<Offset>,
+    /// How many batches of the queue it writes.
+    count: usize,
+    buffers: Vec<Bytes>,
+}
+
+impl PartitionLog {
+    /// Returns a job for the next write, if it has at least `min_bytes` or must open a file. Call [`Self::write`] after
+    /// the job, or at once if there is none, and repeat while batches are queued.
+    pub fn write_job(&mut self, min_bytes: usize, now: Now) -> Option<WriteJob> {
+        if self.queue.is_empty() || self.staged.is_some() {
+            return None;
+        }
+        let (new_base, count) = self.plan_run(&self.queue, now);
+        let is_small = count == self.queue.len() && self.queued_bytes() < min_bytes;
+        let (open, position): (Open, u64) = match (new_base, self.segments.back()) {
+            // The empty segment must be removed first. This only follows a truncation or a gap.
+            (Some(_), Some(active)) if active.size == 0 => return None,
+            (Some(base), _) => (self.create_segment(base), 0),
+            (None, Some(active)) => match active.file.clone() {
+                Some(_) if is_small => return None,
+                Some(file) => (Box::new(|| Ok(file)), active.size),
+                None => {
+                    let (disk, path) =
+                        (Arc::clone(&self.disk), name::file(&self.dir, active.base, name::LOG));
+                    (Box::new(move || disk.open(&path, OpenMode::Write)), active.size)
+                }
+            },
+            (None, None) => unreachable!("the first batch begins a segment"),
+        };
+        let run = &self.queue[..count];
+        let copied = run.iter().filter(|it| it.bytes.is_none()).map(|it| it.header.size).sum();
+        let buffers = gather(run, &mut self.copied.split_to(copied).freeze());
+        let job = WriteJob::new(open, position, buffers.clone());
+        self.staged = Some(Box::new(Staged { job: job.clone(), new_base, count, buffers }));
+        Some(job)
+    }
+
+    fn create_segment(&self, base: Offset) -> Open {
+        let (disk, dir, topic_id) = (Arc::clone(&self.disk), self.dir.clone(), self.topic_id);
+        let topic_file = self.segments.is_empty().then(|| Arc::clone(&self.topic_file));
+        Box::new(move || {
+            if let Some(topic_file) = topic_file {
+                disk.create_dir_all(&dir)?;
+                topic_file.make(&*disk, &dir, topic_id)?;
+            }
+            create_empty(&*disk, &name::file(&dir, base, name::LOG))
+        })
+    }
+
+    /// Adds the job's batches to the log. If it failed, the whole queue is dropped.
+    pub(super) fn complete(&mut self, staged: Staged, now: Now) -> Result<Written, AppendError> {
+        let Staged { job, new_base, count, buffers } = staged;
+        job.run();
+        let written = job.stop().expect("the job has run").and_then(|(file, written)| {
+            self.adopt(file, new_base);
+            written
+        });
+        let mut queue = std::mem::take(&mut self.queue);
+        if let Err(error) = written {
+            self.copied.clear();
+            return Err(self.roll_back(&queue, &error));
+        }
+        self.queue.extend(queue.drain(count..));
+        let bytes = buffers.iter().map(Bytes::len).sum();
+        self.take_run(&queue, buffers, now);
+        Ok(Written { end: self.state.end(), bytes, rolled: usize::from(new_base.is_some()) })
+    }
+
+    /// Cancels the job, or removes what it wrote. Blocks in that case.
+    pub(super) fn revert_staged(&mut self) {
+        let Some(staged) = self.staged.take() else { return };
+        if let Some(Ok((file, _))) = staged.job.stop() {
+            self.adopt(Arc::clone(&file), staged.new_base);
+            if let Err(error) = self.remove_unused_bytes(&*file) {
+                self.failed_cut(&error);
+            }
+        }
+    }
+
+    fn remove_unused_bytes(&mut self, file: &dyn File) -> io::Result<()> {
+        file.set_len(self.segments.back().map_or(0, |active| active.size))?;
+        // A flush may have synced them. After a power loss they must not reappear among another leader's batches.
+        file.sync_data()?;
+        self.drop_empty_segment(self.state.end())
+    }
+
+    /// Makes the job's file that of the active segment.
+    fn adopt(&mut self, file: Arc<dyn File>, new_base: Option<Offset>) {
+        if let Some(base) = new_base {
+            if self.segments.is_empty() {
+                self.note_new_folder();
+            }
+            self.unsynced.names = true;
+            let queue = std::mem::take(&mut self.queue);
+            self.add_segment(base, file, &queue, self.heard_ms);
+            self.queue = queue;
+        } else if let Some(active) = self.segments.back_mut() {
+            active.file = Some(file);
+        }
+    }
+}
