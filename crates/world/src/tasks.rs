@@ -23,6 +23,8 @@ pub enum Pool {
     Clean,
     /// Appends that are large or may block.
     Write,
+    /// Parsing schemas and validating records.
+    Schemas,
 }
 
 /// Runs work. A broker's work ends with its `Tasks`: nothing outlives it.

@@ -22,7 +22,7 @@ pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 /// end when their main future does.
 pub struct RealTasks {
     cores: usize,
-    pools: [Workers; 5],
+    pools: [Workers; 6],
 }
 
 impl RealTasks {
@@ -36,6 +36,7 @@ impl RealTasks {
             Workers::new("files", threads, || {}),
             Workers::new("clean", POOL_THREADS_MAX, platform::lower_thread_priority),
             Workers::new("write", threads, || {}),
+            Workers::new("schemas", threads, || {}),
         ];
         Self { cores: cores.max(1), pools }
     }
@@ -72,6 +73,7 @@ impl Tasks for RealTasks {
             Pool::Files => &self.pools[2],
             Pool::Clean => &self.pools[3],
             Pool::Write => &self.pools[4],
+            Pool::Schemas => &self.pools[5],
         };
         workers.run(work);
     }
@@ -169,7 +171,8 @@ impl Workers {
             on_start();
             shared.work();
         };
-        match thread::Builder::new().name(name).spawn(run) {
+        // Schema parsers recurse.
+        match thread::Builder::new().name(name).stack_size(8 << 20).spawn(run) {
             Ok(thread) => locked(&self.threads).push(thread),
             Err(error) => {
                 tracing::error!(pool = self.name, "cannot start a pool thread: {error}");

@@ -19,7 +19,7 @@ use super::random::Random;
 pub struct PoolLatency {
     /// Of [`Pool::Flush`].
     pub flush: Range<Duration>,
-    /// Of [`Pool::Read`] and [`Pool::Write`].
+    /// Of [`Pool::Read`], [`Pool::Write`] and [`Pool::Schemas`].
     pub read: Range<Duration>,
     /// Of [`Pool::Files`] and [`Pool::Clean`].
     pub files: Range<Duration>,
@@ -72,7 +72,7 @@ impl Tasks for SimulatedTasks {
             let latency = locked(&self.latency);
             let range = match pool {
                 Pool::Flush => &latency.flush,
-                Pool::Read | Pool::Write => &latency.read,
+                Pool::Read | Pool::Write | Pool::Schemas => &latency.read,
                 Pool::Files | Pool::Clean => &latency.files,
             };
             locked(&self.random).duration(range)
