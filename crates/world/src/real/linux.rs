@@ -132,6 +132,11 @@ pub(super) fn fill_random(mut bytes: &mut [u8]) -> io::Result<()> {
 
 /// Whether every page of a range is cached. Needs `cachestat` (Linux 6.5); without it the answer is `false`.
 pub(super) fn is_resident(file: &File, offset: u64, len: u64) -> bool {
+    // The kernel can skip pages of a large folio if the call is rescheduled.
+    (0..4).any(|_| counts_all_pages(file, offset, len))
+}
+
+fn counts_all_pages(file: &File, offset: u64, len: u64) -> bool {
     /// The same on x86-64 and AArch64.
     const SYS_CACHESTAT: libc::c_long = 451;
     let range = [offset, len];
