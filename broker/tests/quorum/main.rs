@@ -18,6 +18,7 @@ mod nearest;
 mod recover;
 mod refusals;
 mod security;
+mod share;
 mod snapshots;
 mod throttles;
 mod tiers;

@@ -66,7 +66,12 @@ impl Peers {
             }
         };
         drop(slot);
-        connection.ask(request, WRITE_TIMEOUT + Duration::from_secs(2)).await.map_err(failed)
+        // APIs between brokers are not advertised.
+        let version = connection.version::<R>(i16::MAX).unwrap_or(*R::VERSIONS.start());
+        connection
+            .ask_at(request, version, WRITE_TIMEOUT + Duration::from_secs(2))
+            .await
+            .map_err(failed)
     }
 }
 

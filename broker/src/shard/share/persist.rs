@@ -22,6 +22,7 @@ use crate::tier::Question;
 
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a partition without changes checks whether it was reset.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition without fetches, locks or dead letters is dropped after this time.
@@ -115,17 +116,23 @@ impl StateWriter<'_> {
         &self,
         attempt: impl AsyncFn() -> Result<T, ShareError>,
     ) -> Result<T, ShareError> {
-        let mut backoff = RETRY_MIN;
+        let clock = &self.shard.replicas.node.world.clock;
+        let (mut backoff, mut warn_at) = (RETRY_MIN, clock.tick() + WARNING_INTERVAL);
         loop {
             match attempt().await {
                 Err(error) if error.code.is_retriable() => {
-                    tracing::debug!(group = ?self.partition.group, %error, "retrying a share state operation");
+                    if clock.tick() >= warn_at {
+                        warn_at = clock.tick() + WARNING_INTERVAL;
+                        let (group, partition) =
+                            (&self.partition.group, self.partition.log.borrow().name().clone());
+                        tracing::warn!(?group, %partition, %error, "share state is unavailable; retrying");
+                    }
                     self.partition.set_status(Status::Paused);
                     self.partition.unconfirmed.borrow_mut().retain(|it| !it.is_closed());
                 }
                 result => return result,
             }
-            self.shard.replicas.node.world.clock.sleep(backoff).await;
+            clock.sleep(backoff).await;
             backoff = RETRY_MAX.min(backoff * 2);
         }
     }

@@ -1,0 +1,87 @@
+//! Dead letters survive a missing topic and restarts.
+
+use client::{Consumer, TopicPartition};
+
+use super::*;
+
+const DLQ: &str = "dlq.workers";
+const COPY: [(&str, &str); 2] = [
+    ("errors.deadletterqueue.topic.name", DLQ),
+    ("errors.deadletterqueue.copy.record.enable", "true"),
+];
+
+async fn dead_letters(cluster: &Cluster) -> Vec<ConsumedRecord> {
+    let mut consumer = Consumer::new(cluster.clients(), Default::default());
+    consumer.seek(TopicPartition::new(DLQ, 0), 0);
+    consumer.poll().await.expect("the topic exists")
+}
+
+#[test]
+fn failed_writes_are_retried_after_a_restart_without_any_member() {
+    with_queue(5421, &[], async |cluster, admin| {
+        configure(cluster, &COPY).await;
+        produce(cluster, "ab").await;
+        let mut worker = Worker::new(cluster);
+        worker.poll().await;
+        assert_eq!(worker.ack(0..=0, Ack::Reject).await, None);
+        assert_eq!(worker.ack(1..=1, Ack::Release).await, None);
+        assert_eq!(worker.drain(Ack::Release).await.len(), 4);
+        worker.member.close().await.unwrap();
+        restart_all(cluster).await;
+        create(admin, DLQ).await;
+        // One of the leaders is the coordinator, and two are not.
+        for id in NODES {
+            crate::topics::reassign(cluster, 1, TOPIC, &[id]).await;
+            pause(cluster, 30).await;
+            assert_eq!(metric(cluster, "klamm_share_dead_letter_pending").await, 2.0);
+            assert!(metric(cluster, "klamm_share_dead_letter_failing").await > 5.0);
+        }
+        assert!(dead_letters(cluster).await.is_empty(), "the topic has not opted in");
+
+        alter(
+            cluster,
+            ConfigResource::Topic(DLQ.into()),
+            &[("errors.deadletterqueue.group.enable", "true")],
+        )
+        .await;
+        pause(cluster, 3).await;
+        let text = |record: ConsumedRecord| {
+            let values =
+                record.headers.into_iter().flat_map(|(_, value)| value).chain(record.value);
+            String::from_utf8(Vec::from_iter(values).join(&b' ')).unwrap()
+        };
+        assert_eq!(
+            Vec::from_iter(dead_letters(cluster).await.into_iter().map(text)),
+            [
+                "orders 0 0 workers 1 Offset rejected by client. a",
+                "orders 0 1 workers 5 Offset delivery count exceeded the threshold. b",
+            ]
+        );
+        assert_eq!(position(admin).await, (2, 0));
+        assert_eq!(metric(cluster, "klamm_share_dead_letter_failing").await, 0.0);
+    });
+}
+
+#[test]
+fn the_topic_can_be_created_automatically_and_a_deleted_record_leaves_its_headers() {
+    with_queue(
+        5422,
+        &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
+        async |cluster, admin| {
+            configure(cluster, &COPY).await;
+            produce(cluster, "ab").await;
+            let mut worker = Worker::new(cluster);
+            worker.poll().await;
+            admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
+            assert_eq!(worker.ack(0..=1, Ack::Reject).await, None);
+            pause(cluster, 3).await;
+            assert!(
+                dead_letters(cluster)
+                    .await
+                    .into_iter()
+                    .map(|it| it.value)
+                    .eq([None, Some("b".into())])
+            );
+        },
+    );
+}

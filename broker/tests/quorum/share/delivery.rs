@@ -1,0 +1,137 @@
+//! Locks, sessions, resets and limits.
+
+use client::admin::{GroupReset, LevelChange};
+use wire::ShareFetchRequest;
+
+use super::*;
+
+#[test]
+fn locks_are_renewed_expire_and_end_with_the_connection() {
+    with_queue(5401, &[], async |cluster, admin| {
+        produce(cluster, "abcd").await;
+        let (mut first, mut second) = (Worker::new(cluster), Worker::new(cluster));
+        assert_eq!(first.poll().await, [(0, 3, 1)]);
+        pause(cluster, 20).await;
+        assert_eq!(second.poll().await, []);
+        assert_eq!(first.ack(0..=0, Ack::Renew).await, None);
+        assert_eq!(first.ack(1..=1, Ack::Accept).await, None);
+        pause(cluster, 7).await;
+        assert_eq!(second.poll().await, [(2, 3, 2)]);
+        assert_eq!(first.ack(2..=2, Ack::Accept).await, Some(ErrorCode::InvalidRecordState));
+        configure(cluster, &[("share.renew.acknowledge.enable", "false")]).await;
+        assert_eq!(first.ack(0..=0, Ack::Renew).await, Some(ErrorCode::InvalidRecordState));
+        drop(first);
+        assert_eq!(second.poll().await, [(0, 0, 2)]);
+        assert_eq!(position(admin).await, (0, 3));
+
+        restart_all(cluster).await;
+        assert_eq!(second.poll().await, [(0, 0, 2), (2, 3, 2)]);
+        second.member.close().await.unwrap();
+        assert_eq!(Worker::new(cluster).drain(Ack::Release).await.len(), 9);
+        assert_eq!(position(admin).await, (4, 0));
+        assert_eq!(metric(cluster, "klamm_share_discarded").await, 3.0);
+        pause(cluster, 70).await;
+        assert_eq!(admin.describe_share_group(GROUP).await.unwrap().unwrap().state, "Empty");
+        assert_eq!(metric(cluster, "klamm_share_sessions").await, 0.0);
+    });
+}
+
+#[test]
+fn resets_reach_the_leader_and_run_once() {
+    with_queue(5402, &[], async |cluster, admin| {
+        produce(cluster, "abcd").await;
+        let (mut worker, to) = (Worker::new(cluster), |offset| [(partition(), offset)].into());
+        assert_eq!(worker.drain(Ack::Accept).await.len(), 4);
+        for refused in
+            [admin.alter_share_offsets(GROUP, &to(0)).await, admin.delete_group(GROUP).await]
+        {
+            assert_eq!(refused.unwrap_err().code(), Some(ErrorCode::NonEmptyGroup));
+        }
+        let reset = GroupReset { group: GROUP.into(), token: "t".into(), fence: true, to: to(1) };
+        for (is_repeat, records) in [(false, 3), (true, 0)] {
+            assert_eq!(admin.reset_group_offsets(&reset).await.unwrap().already_done, is_repeat);
+            pause(cluster, 5).await;
+            assert_eq!(worker.drain(Ack::Accept).await.len(), records);
+            restart_all(cluster).await;
+        }
+        // An offset beyond the end must not make the group skip future records.
+        for (offset, records) in [(2, 2), (0, 4), (99, 0)] {
+            worker.member.close().await.unwrap();
+            admin.alter_share_offsets(GROUP, &to(offset)).await.unwrap();
+            worker = Worker::new(cluster);
+            assert_eq!(worker.drain(Ack::Accept).await.len(), records);
+        }
+        assert_eq!(position(admin).await, (4, 0));
+        pause(cluster, 20).await;
+        produce(cluster, "e").await;
+        for (start, records) in [("by_duration:PT10S", 1), ("earliest", 5), ("latest", 0)] {
+            worker.member.close().await.unwrap();
+            admin.delete_group(GROUP).await.unwrap();
+            configure(cluster, &[("share.auto.offset.reset", start)]).await;
+            worker = Worker::new(cluster);
+            assert_eq!(worker.drain(Ack::Accept).await.len(), records);
+        }
+    });
+}
+
+#[test]
+fn session_and_group_errors_have_kafkas_codes() {
+    with_queue(
+        5403,
+        &[("group.share.max.share.sessions", "1"), ("group.share.max.size", "1")],
+        async |cluster, admin| {
+            let connection = cluster.connect(1).await.unwrap();
+            for (member, share_session_epoch, expected) in [
+                ("", 0, ErrorCode::InvalidRequest),
+                ("a", 1, ErrorCode::ShareSessionNotFound),
+                ("a", 0, ErrorCode::None),
+                ("a", 2, ErrorCode::InvalidShareSessionEpoch),
+                ("a", 1, ErrorCode::None),
+                ("b", 0, ErrorCode::ShareSessionLimitReached),
+                ("a", -1, ErrorCode::None),
+                ("b", 0, ErrorCode::None),
+            ] {
+                let (group_id, member_id) = (Some(GROUP.into()), Some(member.into()));
+                let request = ShareFetchRequest {
+                    group_id,
+                    member_id,
+                    share_session_epoch,
+                    ..Default::default()
+                };
+                let response =
+                    connection.ask_at(&request, 1, Duration::from_secs(1)).await.unwrap();
+                assert_eq!(response.error_code, expected.number(), "{request:?}");
+            }
+            let offsets = [(partition(), Default::default())].into();
+            admin.commit_offsets(GROUP, &offsets).await.unwrap();
+            let join = async || Worker::new(cluster).member.heartbeat().await.err()?.code();
+            assert_eq!(join().await, Some(ErrorCode::GroupIdNotFound));
+            admin.delete_group(GROUP).await.unwrap();
+            assert_eq!(join().await, None);
+            assert!(admin.commit_offsets(GROUP, &offsets).await.is_err());
+            admin
+                .update_feature("share.version", 0, LevelChange::UnsafeDowngrade, false)
+                .await
+                .unwrap();
+            pause(cluster, 1).await;
+            assert_eq!(join().await, Some(ErrorCode::UnsupportedVersion));
+        },
+    );
+}
+
+#[test]
+fn the_consumer_quota_slows_a_worker() {
+    with_queue(5404, &[], async |cluster, admin| {
+        admin
+            .alter_quotas(
+                &[("client-id".into(), None)].into(),
+                &[("consumer_byte_rate", Some(16_384.0))],
+            )
+            .await
+            .unwrap();
+        bucket::produce(cluster, 0..10).await;
+        let began = cluster.simulation.elapsed();
+        assert_eq!(Worker::new(cluster).drain(Ack::Accept).await.len(), 10);
+        assert!((cluster.simulation.elapsed() - began).as_secs() >= 9);
+    });
+}
