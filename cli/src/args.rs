@@ -61,6 +61,8 @@ pub(crate) enum Command {
     Produce(commands::produce::ProduceArgs),
     /// Consume records and print them
     Consume(commands::consume::ConsumeArgs),
+    /// Send dead letters back to the topic that they came from
+    Redrive(commands::redrive::RedriveArgs),
     /// Show Clusters, Topics, ConsumerGroups and Users with their conditions
     Get(commands::get::GetArgs),
     /// Delete the resources in manifests, following their deletion policy
@@ -105,6 +107,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Profile(command) => access::profile::run(&command),
         Command::Produce(args) => commands::produce::run(&args),
         Command::Consume(args) => commands::consume::run(&args),
+        Command::Redrive(args) => commands::redrive::run(&args),
         Command::Get(args) => commands::get::run(&args),
         Command::Delete(args) => commands::delete::run(&args),
         Command::Top(args) => commands::top::run(&args),

@@ -12,6 +12,7 @@ pub(crate) mod group;
 pub(crate) mod import;
 pub(crate) mod operator;
 pub(crate) mod produce;
+pub(crate) mod redrive;
 pub(crate) mod repair;
 pub(crate) mod report;
 pub(crate) mod tier;

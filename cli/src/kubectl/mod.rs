@@ -18,7 +18,9 @@
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::commands::{access, cluster, consume, doctor, group, produce, tier, top, topic, txn};
+use crate::commands::{
+    access, cluster, consume, doctor, group, produce, redrive, tier, top, topic, txn,
+};
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 use crate::options::Wait;
@@ -89,6 +91,8 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Consume records and print them
     Consume(consume::ConsumeArgs),
+    /// Send dead letters back to the topic that they came from
+    Redrive(redrive::RedriveArgs),
     /// List, describe, create, alter, reassign and delete topics
     Topic(topic::TopicArgs),
     /// List, describe, reset and delete consumer groups
@@ -154,6 +158,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Forward => forward::until_stopped(&kubectl, &cluster),
         Command::Produce(args) => forwarded(&|| produce::run(&args)),
         Command::Consume(args) => forwarded(&|| consume::run(&args)),
+        Command::Redrive(args) => forwarded(&|| redrive::run(&args)),
         Command::Restart(args) => restart::run(&kubectl, &cluster, &args),
         Command::Drain(args) => forwarded(&|| cluster::run(&args.in_full())),
         Command::Replace(args) => replace::run(&kubectl, &cluster, &args),

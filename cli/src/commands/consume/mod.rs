@@ -18,6 +18,7 @@ use crate::session;
 
 mod format;
 pub(crate) mod start;
+mod worker;
 
 pub(crate) use format::delimiter;
 
@@ -64,6 +65,8 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
     #[command(flatten)]
+    worker: worker::WorkerArgs,
+    #[command(flatten)]
     connect: Connect,
 }
 
@@ -73,6 +76,9 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         let cluster = session::cluster(&args.connect)?;
         let mut printer = Printer::new(args);
         let consumed = match &args.group {
+            Some(group) if args.worker.queue => {
+                Box::pin(worker::run(args, cluster, group, &mut printer)).await
+            }
             Some(group) => as_member(args, cluster, group, &mut printer).await,
             None => alone(args, cluster, &mut printer).await,
         };

@@ -1,0 +1,213 @@
+//! `klamm consume --queue`: a member of a share group that prints each record or runs a command for it.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::pin::pin;
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use client::share::{Ack, Delivery, ShareConsumer, ShareOptions};
+use client::{Admin, Cluster, ConsumedRecord, Error, Isolation, TopicPartition};
+use wire::ErrorCode;
+use world::tasks::{Pool, blocking};
+
+use super::{ConsumeArgs, Printer, start};
+use crate::failure::Failure;
+use crate::{output, session};
+
+/// `EX_DATAERR` of sysexits.h.
+const REJECT_STATUS: i32 = 65;
+/// The shell could not find or execute the command.
+const NOT_RUN_STATUSES: [i32; 2] = [126, 127];
+/// Records per fetch when they are only printed.
+const PRINT_BATCH: u64 = 500;
+/// The longest time between heartbeats and lock renewals while a command runs.
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct WorkerArgs {
+    /// Join --group as a share group, and accept each record after printing it. A new group starts
+    /// at --from, or else follows its share.auto.offset.reset
+    #[arg(long, requires = "group", conflicts_with_all = ["uncommitted", "rack"])]
+    pub(super) queue: bool,
+    /// With --queue, run this shell command for each record, with the value on standard input. Exit
+    /// status 0 accepts the record, 65 rejects it, and others release it for another attempt
+    #[arg(long, value_name = "COMMAND", requires = "queue", conflicts_with_all = ["format", "output"])]
+    exec: Option<String>,
+}
+
+pub(super) async fn run(
+    args: &ConsumeArgs,
+    cluster: Cluster,
+    group: &str,
+    printer: &mut Printer,
+) -> Result<(), Failure> {
+    // The shell would succeed, and every record would be accepted unprocessed.
+    if args.worker.exec.as_ref().is_some_and(|it| it.trim().is_empty()) {
+        return Err(Failure::usage("--exec must not be empty"));
+    }
+    let (admin, mut partitions) = (Admin::new(cluster.clone()), BTreeSet::new());
+    for topic in &args.topics {
+        partitions.extend(start::partitions(&admin, topic, &[]).await?);
+    }
+    let options = ShareOptions { is_strict: true, ..ShareOptions::new(group, args.topics.clone()) };
+    let mut worker =
+        Worker { args, admin, partitions, member: ShareConsumer::new(cluster, options) };
+    worker.set_start(group).await?;
+    let is_stopping = Cell::new(false);
+    // The first signal lets the current record finish.
+    let signals = async {
+        session::stop_asked().await?;
+        is_stopping.set(true);
+        session::stop_asked().await
+    };
+    let result = tokio::select! {
+        biased;
+        result = signals => result,
+        result = worker.work(printer, &is_stopping) => result,
+    };
+    let closed = worker.member.close().await;
+    result.and(closed.map_err(Failure::from))
+}
+
+struct Worker<'a> {
+    args: &'a ConsumeArgs,
+    admin: Admin,
+    partitions: BTreeSet<TopicPartition>,
+    member: ShareConsumer,
+}
+
+impl Worker<'_> {
+    /// Applies `--from` to the partitions in which the group has no start offset.
+    async fn set_start(&self, group: &str) -> Result<(), Failure> {
+        let Some(from) = self.args.from else { return Ok(()) };
+        let mut new = self.without_start(group).await?;
+        if new.is_empty() {
+            return Ok(());
+        }
+        let offsets = start::resolve(&self.admin, from, &new, Isolation::Uncommitted).await?;
+        match self.admin.alter_share_offsets(group, &offsets).await {
+            // Another worker was first.
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
+                new = self.without_start(group).await?
+            }
+            result => return Ok(result?),
+        }
+        new.first().map_or(Ok(()), |partition| {
+            Err(Failure::new(format!("cannot apply --from to {partition}: the group has members"))
+                .hint("omit --from, or set the start with `klamm group reset --fence`"))
+        })
+    }
+
+    async fn without_start(&self, group: &str) -> Result<BTreeSet<TopicPartition>, Error> {
+        let known = self.admin.share_offsets(group).await?;
+        Ok(self.partitions.iter().filter(|it| !known.contains_key(it)).cloned().collect())
+    }
+
+    async fn work(
+        &mut self,
+        printer: &mut Printer,
+        is_stopping: &Cell<bool>,
+    ) -> Result<(), Failure> {
+        let (cluster, command) = (self.admin.cluster().clone(), self.args.worker.exec.as_deref());
+        let mut remaining = self.args.count.unwrap_or(u64::MAX);
+        while remaining > 0 && !is_stopping.get() {
+            self.member.options.max_records =
+                remaining.min(if command.is_some() { 1 } else { PRINT_BATCH }) as i32;
+            let deliveries = cluster.retry(async || self.member.poll().await).await?.deliveries;
+            if deliveries.is_empty() && self.args.exit_at_end && self.is_drained().await? {
+                break;
+            }
+            for delivery in &deliveries {
+                for (record, count) in
+                    self.member.records(delivery)?.into_iter().take(remaining as usize)
+                {
+                    let offset = record.offset;
+                    let ack = match command {
+                        Some(command) => self.execute(command, delivery, record, count).await?,
+                        None => {
+                            printer.print(&record)?;
+                            printer.flush()?;
+                            Ack::Accept
+                        }
+                    };
+                    self.member.acknowledge(delivery, offset..=offset, ack);
+                    remaining -= 1;
+                }
+            }
+            if let Err(error) = self.member.commit().await {
+                output::warning(format_args!("records may be delivered again: {error}"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_drained(&self) -> Result<bool, Error> {
+        let offsets = self.admin.share_offsets(&self.member.options.group).await?;
+        Ok(self.partitions.iter().all(|it| offsets.get(it).is_some_and(|it| it.lag == Some(0))))
+    }
+
+    /// Runs the command, and renews the record's lock until it exits.
+    async fn execute(
+        &mut self,
+        command: &str,
+        delivery: &Delivery,
+        record: ConsumedRecord,
+        count: i16,
+    ) -> Result<Ack, Failure> {
+        let (world, offset) = (self.admin.cluster().world().clone(), record.offset);
+        let (name, command) =
+            (format!("{} offset {offset}", delivery.partition), command.to_owned());
+        let mut job = pin!(blocking(&*world.tasks, Pool::Read, move || run_command(
+            &command, &record, count
+        )));
+        let mut is_locked = true;
+        let status = loop {
+            tokio::select! {
+                biased;
+                status = &mut job => break status,
+                () = world.clock.sleep(KEEP_ALIVE.min(delivery.lock_duration / 3)) => {}
+            }
+            if is_locked {
+                self.member.acknowledge(delivery, offset..=offset, Ack::Renew);
+            }
+            if let Err(error) = self.member.commit().await {
+                is_locked = false;
+                output::warning(format_args!("{name}: cannot renew the lock: {error}"));
+            }
+            if self.member.heartbeat().await.is_err() {
+                self.admin.cluster().forget();
+            }
+        };
+        let status =
+            status.map_err(|error| Failure::new(format!("cannot run /bin/sh: {error}")))?;
+        let (ack, outcome) = match status.code() {
+            Some(0) => return Ok(Ack::Accept),
+            Some(REJECT_STATUS) => (Ack::Reject, "rejected"),
+            // Continuing would use up the attempts of every record in the queue.
+            Some(code) if NOT_RUN_STATUSES.contains(&code) => {
+                return Err(Failure::new(format!("the --exec command cannot be run ({status})")));
+            }
+            _ => (Ack::Release, "released"),
+        };
+        output::warning(format_args!("{name}: {outcome} in attempt {count} ({status})"));
+        Ok(ack)
+    }
+}
+
+fn run_command(command: &str, record: &ConsumedRecord, count: i16) -> io::Result<ExitStatus> {
+    let mut child = Command::new("/bin/sh")
+        .args(["-c", command])
+        .env("JOB_TOPIC", &record.topic)
+        .env("JOB_PARTITION", record.partition.to_string())
+        .env("JOB_OFFSET", record.offset.to_string())
+        .env("JOB_DELIVERY_COUNT", count.to_string())
+        .stdin(Stdio::piped())
+        .spawn()?;
+    if let (Some(mut input), Some(value)) = (child.stdin.take(), &record.value) {
+        // A command need not read its input.
+        let _ = input.write_all(value);
+    }
+    child.wait()
+}

@@ -1,0 +1,248 @@
+//! `klamm redrive`: sends dead letters back to their topic.
+//!
+//! The user names the destination, so headers in the dead-letter topic cannot direct writes elsewhere. Progress is
+//! committed after the records are written: an interrupted run can repeat records, but loses none.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use client::admin::{Committed, OffsetAt};
+use client::{
+    Admin, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Producer, ProducerOptions,
+    ProducerRecord, TopicPartition,
+};
+use wire::ErrorCode;
+
+use super::consume::start::partitions;
+use crate::failure::Failure;
+use crate::options::Connect;
+use crate::output::{self, Format, FormatParser};
+use crate::session;
+
+const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
+
+/// Send dead letters back to the topic that they came from.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "The records are appended to the topic, so every group that reads it sees \
+                        them again. Progress is stored in the consumer group \
+                        klamm-redrive:DEAD_LETTER_TOPIC:TOPIC, and the next run continues from \
+                        there.")]
+pub(crate) struct RedriveArgs {
+    /// Topic that holds the dead letters
+    dead_letter_topic: String,
+    /// Topic whose dead letters are sent back; those of other topics are left alone
+    topic: String,
+    /// Stop after this many records
+    #[arg(short, long, value_name = "RECORDS")]
+    count: Option<usize>,
+    /// Skip dead letters that have no content and whose original record has been deleted
+    #[arg(long)]
+    skip_missing: bool,
+    /// Count the records without sending them
+    #[arg(long)]
+    dry_run: bool,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
+    output: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Default, serde::Serialize)]
+struct Summary {
+    sent: usize,
+    missing: usize,
+    /// Records that are not dead letters of the topic.
+    unrelated: usize,
+}
+
+pub(crate) fn run(args: &RedriveArgs) -> Result<(), Failure> {
+    if args.topic == args.dead_letter_topic {
+        return Err(Failure::usage("the two topics must differ"));
+    }
+    let summary = session::run(async {
+        let cluster = session::cluster(&args.connect)?;
+        let delivery_timeout = cluster.options().retry_for;
+        let options =
+            ProducerOptions { may_create_topics: false, delivery_timeout, ..Default::default() };
+        let (producer, admin) = (Producer::new(cluster.clone(), options), Admin::new(cluster));
+        let group = format!("klamm-redrive:{}:{}", args.dead_letter_topic, args.topic);
+        Redrive { args, admin, producer, group, originals: Vec::new(), summary: Summary::default() }
+            .run()
+            .await
+    })?;
+    if args.output == Format::Json {
+        return output::json(&summary);
+    }
+    let Summary { sent, missing, unrelated } = summary;
+    let (verb, sent) =
+        (if args.dry_run { "would send" } else { "sent" }, output::counted(sent, "record"));
+    output::line(format_args!(
+        "{verb} {sent} to {}; skipped {missing} missing and {unrelated} unrelated",
+        args.topic
+    ))
+}
+
+struct Redrive<'a> {
+    args: &'a RedriveArgs,
+    admin: Admin,
+    producer: Producer,
+    group: String,
+    /// The last read of the source topic. Dead letters often refer to neighbouring records.
+    originals: Vec<ConsumedRecord>,
+    summary: Summary,
+}
+
+impl Redrive<'_> {
+    /// Stops at the current end, so records that fail again are left for the next run.
+    async fn run(mut self) -> Result<Summary, Failure> {
+        let all = partitions(&self.admin, &self.args.dead_letter_topic, &[]).await?;
+        partitions(&self.admin, &self.args.topic, &[]).await?;
+        let committed = self.admin.fetch_offsets(&self.group).await?;
+        let starts =
+            self.admin.offsets_or_end(OffsetAt::Earliest, &all, Isolation::Committed).await?;
+        for (partition, end) in
+            self.admin.offsets_or_end(OffsetAt::Latest, &all, Isolation::Committed).await?
+        {
+            let start =
+                committed.get(&partition).map(|it| it.offset).max(starts.get(&partition).copied());
+            let mut consumer = self.consumer(&partition, start.unwrap_or(0), Isolation::Committed);
+            while consumer.positions()[&partition] < end && !self.is_done() {
+                let mut letters = consumer.poll().await?;
+                letters.retain(|it| it.offset < end);
+                self.send_back(&partition, letters).await?;
+            }
+        }
+        Ok(self.summary)
+    }
+
+    fn is_done(&self) -> bool {
+        self.args.count == Some(self.summary.sent)
+    }
+
+    async fn send_back(
+        &mut self,
+        partition: &TopicPartition,
+        letters: Vec<ConsumedRecord>,
+    ) -> Result<(), Failure> {
+        let (mut deliveries, mut next, mut result) = (Vec::new(), None, Ok(()));
+        for letter in letters {
+            let offset = letter.offset;
+            match self.restore(letter).await {
+                Ok(Some(record)) if !self.args.dry_run => {
+                    deliveries.push(self.producer.send(record).await?)
+                }
+                Ok(_) => {}
+                Err(failure) => {
+                    result = Err(failure);
+                    break;
+                }
+            }
+            next = Some(offset + 1);
+            if self.is_done() {
+                break;
+            }
+        }
+        for delivery in deliveries {
+            delivery.wait().await?;
+        }
+        if let Some(offset) = next.filter(|_| !self.args.dry_run) {
+            let committed = Committed { offset, leader_epoch: -1, metadata: String::new() };
+            self.admin
+                .commit_offsets(&self.group, &[(partition.clone(), committed)].into())
+                .await?;
+        }
+        result
+    }
+
+    /// The record that a dead letter stands for, or `None` if it is skipped.
+    async fn restore(
+        &mut self,
+        mut letter: ConsumedRecord,
+    ) -> Result<Option<ProducerRecord>, Failure> {
+        let topic = header::<String>(&letter, "topic").filter(|it| *it == self.args.topic);
+        let (Some(topic), Some(index), Some(offset)) =
+            (topic, header(&letter, "partition"), header(&letter, "offset"))
+        else {
+            self.summary.unrelated += 1;
+            return Ok(None);
+        };
+        let source = TopicPartition::new(&topic, index);
+        let exists =
+            self.admin.cluster().topic(&topic, false).await?.partitions.contains_key(&index);
+        letter.headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
+        let content = match (&letter.key, &letter.value, &letter.headers[..]) {
+            (None, None, []) if exists => self.original(&source, offset).await?,
+            (None, None, []) => None,
+            _ => Some(letter),
+        };
+        let Some(ConsumedRecord { key, value, headers, .. }) = content else {
+            if !self.args.skip_missing {
+                return Err(Failure::new(format!(
+                    "{source} no longer has offset {offset}, and its dead letter has no copy"
+                ))
+                .hint("continue with --skip-missing"));
+            }
+            self.summary.missing += 1;
+            return Ok(None);
+        };
+        self.summary.sent += 1;
+        Ok(Some(ProducerRecord {
+            topic,
+            partition: exists.then_some(index),
+            key,
+            value,
+            headers,
+            timestamp: None,
+        }))
+    }
+
+    async fn original(
+        &mut self,
+        source: &TopicPartition,
+        offset: i64,
+    ) -> Result<Option<ConsumedRecord>, Failure> {
+        let find = |all: &[ConsumedRecord]| {
+            let index = all
+                .binary_search_by_key(&(source.partition, offset), |it| (it.partition, it.offset));
+            index.ok().map(|index| all[index].clone())
+        };
+        let mut consumer = self.consumer(source, offset, Isolation::Uncommitted);
+        let clock = &self.admin.cluster().world().clock;
+        let deadline = clock.tick() + self.admin.cluster().options().retry_for;
+        // A fetch is empty while the broker loads the record from remote storage.
+        while find(&self.originals).is_none()
+            && consumer.positions()[source] == offset
+            && consumer.end(source) != Some(offset)
+        {
+            if clock.tick() > deadline {
+                return Err(Failure::new(format!("timed out reading offset {offset} of {source}")));
+            }
+            self.originals = match consumer.poll().await {
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => return Ok(None),
+                records => records?,
+            };
+        }
+        Ok(find(&self.originals))
+    }
+
+    fn consumer(&self, partition: &TopicPartition, offset: i64, isolation: Isolation) -> Consumer {
+        let options = ConsumerOptions {
+            isolation,
+            max_wait: Duration::from_millis(100),
+            ..Default::default()
+        };
+        let mut consumer = Consumer::new(self.admin.cluster().clone(), options);
+        consumer.assign(BTreeMap::from([(partition.clone(), offset)]));
+        consumer
+    }
+}
+
+fn header<T: FromStr>(letter: &ConsumedRecord, field: &str) -> Option<T> {
+    let (_, value) = letter
+        .headers
+        .iter()
+        .rfind(|(name, _)| name.strip_prefix(HEADER_PREFIX) == Some(field.as_bytes()))?;
+    str::from_utf8(value.as_ref()?).ok()?.parse().ok()
+}
