@@ -18,6 +18,8 @@ jobs:
           - name: simulate
             arguments: --workload groups --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - { name: groups, arguments: "" }
+          - name: simulate
+            arguments: --workload queues --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - { name: exactly-once, arguments: "" }
           - name: nemesis
             arguments: --runs 5 --seed ${{ github.run_number }}0

@@ -20,6 +20,7 @@ mod latency;
 mod load;
 mod metrics;
 mod payload;
+mod queues;
 mod rebalance;
 mod security;
 mod server;
@@ -58,6 +59,8 @@ enum Command {
     Metrics(metrics::Args),
     /// Compare with Apache Kafka how fast a large consumer group admits one more member.
     Rebalance(rebalance::Args),
+    /// Compare the throughput and CPU cost of a share group with Apache Kafka.
+    Queues(queues::Args),
     /// Measure TLS against Apache Kafka, ACLs, quotas and unauthenticated connections.
     Security(security::Args),
     /// Compare transaction commits with Apache Kafka, and measure the memory of transactional ids.
@@ -75,6 +78,7 @@ fn main() -> Result<()> {
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
         Command::Rebalance(args) => rebalance::run(&args),
+        Command::Queues(args) => queues::run(&args),
         Command::Security(args) => security::run(&args),
         Command::Transactions(args) => transactions::run(&args),
         Command::Metrics(args) => metrics::run(&args),

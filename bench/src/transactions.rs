@@ -164,7 +164,7 @@ fn options(index: i32) -> TransactionOptions {
 }
 
 /// Runs `work` concurrently for `count` clients, each with its own connections.
-fn with_clients<T: 'static, F>(
+pub(crate) fn with_clients<T: 'static, F>(
     cluster: &Cluster,
     count: i32,
     work: impl Fn(client::Cluster, i32) -> F,

@@ -218,6 +218,40 @@ fn quorum(tools: &Tools) -> Result<()> {
 }
 
 #[test]
+fn the_share_group_tools_consume_describe_reset_and_delete() -> Result<()> {
+    let Some(tools) = Tools::start()? else { return Ok(()) };
+    tools.cluster.create_topic("jobs", 1)?;
+    tools.cluster.produce("jobs", "first\nsecond\nthird\n")?;
+    let run = |class: &str, line: &str| -> Result<String> {
+        let output = tools.run(
+            &format!("org.apache.kafka.tools.consumer.{class}"),
+            &Vec::from_iter(line.split(' ')),
+        )?;
+        Ok(Vec::from_iter(output.split_whitespace()).join(" "))
+    };
+    let groups = |line: &str| run("group.ShareGroupCommand", line);
+    groups("--group workers --topic jobs --reset-offsets --to-earliest --execute")?;
+    let consumed = run(
+        "ConsoleShareConsumer",
+        "--group workers --topic jobs --max-messages 2 --timeout-ms 60000",
+    )?;
+    ensure!(consumed.contains("first second"));
+    ensure!(groups("--group workers --describe")?.contains("workers jobs 0 2 1"));
+    ensure!(groups("--list --state")?.contains("workers Empty"));
+
+    let mut command = tools.cluster.command("consume jobs -g workers --queue")?;
+    let mut worker = e2e::process::Process::start("worker", &mut command, |line| {
+        (line == "third").then_some(())
+    })?;
+    until("the remaining record arrives", LIMIT, || Ok(worker.take().pop()))?;
+    ensure!(groups("--group workers --describe --members")?.contains("jobs:0"));
+    ensure!(worker.stop()?.success());
+    ensure!(groups("--group workers --topic jobs --delete-offsets")?.contains("jobs Successful"));
+    ensure!(groups("--group workers --delete")?.contains("successful"));
+    Ok(())
+}
+
+#[test]
 fn kafka_transactions_lists_describes_and_aborts() -> Result<()> {
     let Some(tools) = Tools::start()? else { return Ok(()) };
     tools.cluster.create_topic(TOPIC, 1)?;

@@ -13,6 +13,7 @@ mod limits;
 mod log_format;
 mod mutated_frames;
 mod nemesis;
+mod queues;
 mod racks;
 mod scaling;
 mod security;

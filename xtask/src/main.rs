@@ -100,6 +100,8 @@ enum Command {
     Tiers(Passed),
     /// Check the time limits that the test suite leaves out. Requires an idle machine.
     Timings,
+    /// Compare share group throughput with Apache Kafka. Requires an idle machine.
+    Queues(Passed),
     /// Compare transaction commits with Apache Kafka. Requires an idle machine.
     Transactions(Passed),
 }
@@ -151,6 +153,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Security(passed) => programs::measure(root, "security", &passed),
         Command::Simulate(passed) => storm::run(root, &passed),
         Command::Tiers(passed) => programs::measure(root, "tiers", &passed),
+        Command::Queues(passed) => programs::measure(root, "queues", &passed),
         Command::Transactions(passed) => programs::measure(root, "transactions", &passed),
     }
 }

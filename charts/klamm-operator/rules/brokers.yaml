@@ -400,3 +400,17 @@ groups:
             The transaction has been idle for over 15 minutes. Consumers with read_committed cannot read past its first
             record until it ends.
           runbook_url: docs/runbooks/transaction-stuck.md
+
+      - alert: KlammDeadLettersFailing
+        expr: |
+          max by (namespace, klamm_io_cluster, group) (klamm_share_dead_letter_failing_seconds) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Share group {{ $labels.group }} cannot write dead letters in
+            {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }}
+          description: >-
+            Failed records are kept and retried. A partition stops delivering once they reach its limit of records in
+            flight.
+          runbook_url: docs/runbooks/dead-letters.md

@@ -70,6 +70,7 @@ tests:
         values: '3600x480'
       - series: 'klamm_group_missed_records{klamm_io_cluster="group misses",group="billing",topic="orders"}'
         values: '0x400 50+50x79'
+      - {series: 'klamm_share_dead_letter_failing_seconds{klamm_io_cluster="queue",group="workers"}', values: '0+60x200'}
       - series: 'klamm_transaction_idle_seconds{klamm_io_cluster="transaction",topic="orders",partition="0",producer_id="7"}'
         values: '_x400 61+60x80'
     promql_expr_test:
@@ -103,6 +104,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammGroupStalled",klamm_io_cluster="group stalled"}'}
           - {value: 1, labels: '{alertname="KlammGroupMissesRecords",klamm_io_cluster="group misses"}'}
           - {value: 1, labels: '{alertname="KlammTransactionStuck",klamm_io_cluster="transaction"}'}
+          - {value: 1, labels: '{alertname="KlammDeadLettersFailing",klamm_io_cluster="queue"}'}
       # A moment of it is no reason to wake anybody.
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
 
@@ -185,6 +187,7 @@ tests:
       # A new disk is being filled: a flush takes almost two minutes now and then.
       - {series: 'klamm_flush_running_seconds{klamm_io_cluster="slow disk"}', values: '0x100 5 65 0 0 45 105 0x493'}
       # A transaction is idle until the longest timeout aborts it.
+      - {series: 'klamm_share_dead_letter_failing_seconds{group="workers"}', values: '0x100 20 80 0x20'}
       - {series: 'klamm_transaction_idle_seconds{topic="orders",producer_id="7"}', values: '_x100 61+60x13 stale'}
       # One request fails.
       - {series: 'klamm_requests_total{klamm_io_cluster="quiet",api="Produce"}', values: '0x100 10x499'}

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::checks::queues::{Job, JobEvent};
 use crate::txn_history::TxnEvent;
 
 /// The most events of one history; a run that has more is too long to be read by anyone.
@@ -47,6 +48,8 @@ pub enum Event {
     Holds(crate::checks::groups::Holding),
     /// The group workload ends at this virtual time.
     GroupsEnd(Duration),
+    /// An event of the queue workload.
+    Job(Job, JobEvent),
     /// An event of the transaction workload.
     Transaction(TxnEvent),
     /// Clients are going to write here, whether or not they are ever able to.
@@ -279,7 +282,7 @@ impl History {
     /// How many records, or heartbeats of the group workload, were acknowledged.
     pub fn acked(&self) -> u64 {
         let records = self.events.iter().map(|event| match event {
-            Event::Acked { .. } | Event::Holds(_) => 1,
+            Event::Acked { .. } | Event::Holds(_) | Event::Job(_, JobEvent::Produced) => 1,
             Event::Transaction(TxnEvent::Committed(_)) => {
                 crate::txn_history::RECORDS_PER_TRANSACTION
             }

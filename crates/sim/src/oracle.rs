@@ -57,6 +57,7 @@ impl<'a> Positions<'a> {
                 | Event::Transaction(_)
                 | Event::Holds(_)
                 | Event::GroupsEnd(_)
+                | Event::Job(..)
                 | Event::Healed
                 | Event::Placed { .. }
                 | Event::LeftBehind { .. }

@@ -3,6 +3,7 @@
 mod clients;
 pub mod partitions;
 mod product;
+mod queues;
 pub mod segments;
 mod transactions;
 

@@ -15,6 +15,7 @@ pub mod record;
 pub mod samples;
 pub mod security_samples;
 pub mod send;
+mod share_samples;
 mod transaction_samples;
 
 use anyhow::{Context, Result};

@@ -32,6 +32,7 @@ pub fn all(id: Uuid) -> Result<Vec<Frame>> {
     replicas(&mut frames)?;
     settings(&mut frames)?;
     super::group_samples::add_all(&mut frames)?;
+    super::share_samples::add_all(&mut frames, id)?;
     administration(&mut frames)?;
     super::transaction_samples::add_all(&mut frames, id)?;
     Ok(frames)

@@ -112,5 +112,6 @@ pub fn privileged() -> Result<Vec<Frame>> {
     add(frames, |_| BalanceClusterRequest::default())?;
     add(frames, |_| QuorumMessageRequest::default())?;
     add(frames, |_| EnvelopeRequest::default())?;
+    super::share_samples::add_privileged(frames)?;
     Ok(all)
 }

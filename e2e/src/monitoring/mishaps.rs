@@ -125,6 +125,19 @@ const MISHAPS: &[Mishap] = &[
         happens: |scene| scene.cluster.open_transaction("billing", TOPIC).map(drop),
         raises: &["KlammTransactionStuck"],
     },
+    Mishap {
+        name: "dead-letters-failing",
+        brokers: 1,
+        happens: |scene| {
+            scene.cluster.configure_queue("workers", &[])?;
+            scene.cluster.produce(TOPIC, "job\n")?;
+            scene
+                .cluster
+                .klamm(&["consume", TOPIC, "-gworkers", "--queue", "-c1", "--exec=exit 65"])
+                .map(drop)
+        },
+        raises: &["KlammDeadLettersFailing"],
+    },
 ];
 
 /// The names of the mishaps.

@@ -109,8 +109,10 @@ pub fn look(
             let answer = panel.ask(prometheus, *whose, time)?;
             let is_empty =
                 !panels::has_data(&answer) || panel.only_falls_back(prometheus, *whose, time)?;
-            // The clusters of these runs may have no TLS listener.
-            if is_empty && panel.title() != "Time to certificate expiry" {
+            // The clusters of these runs may have no TLS listener, and have no share group.
+            let optional =
+                ["Time to certificate expiry", "Records in flight", "Pending dead letters"];
+            if is_empty && !optional.contains(&panel.title()) {
                 wrong.push(format!("{title}: {} shows nothing", panel.title()));
             }
             answered.push((panel, answer));

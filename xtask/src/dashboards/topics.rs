@@ -19,7 +19,7 @@ pub(super) fn dashboard() -> Dashboard {
         about: "Consumer group lag, and throughput and size by topic.",
         of: super::OF_CLUSTER,
         variables: VARIABLES,
-        rows: vec![behind(), groups(), topics(), sizes()],
+        rows: vec![behind(), groups(), queues(), topics(), sizes()],
     }
 }
 
@@ -150,6 +150,56 @@ fn topics() -> Row {
         ),
     ];
     Row { title: "Topics", panels }
+}
+
+fn queues() -> Row {
+    let total = |counter| format!("sum({})", rate(counter));
+    let by_group = |gauge| ["sum by (group) (", gauge, "{of,group=~\"$group\"})"].concat();
+    let panels = vec![
+        Panel::lines(
+            "Delivery outcomes",
+            "cps",
+            "Delivery attempts that ended, across all share groups.",
+            "{{outcome}}",
+            format!("sum by (outcome) ({})", rate("klamm_share_settled_records_total")),
+        ),
+        Panel::lines(
+            "Records in flight",
+            "short",
+            "Records that were delivered and are not complete.",
+            "{{group}}",
+            by_group("klamm_share_in_flight_records"),
+        ),
+        Panel::lines(
+            "Share sessions",
+            "short",
+            "A worker has one session with each broker that it fetches from.",
+            "sessions",
+            "sum(klamm_share_sessions{of})".to_owned(),
+        ),
+        Panel::lines(
+            "Dead letters",
+            "cps",
+            "Failed records written to dead-letter topics.",
+            "written",
+            total("klamm_share_dead_letter_records_total"),
+        ),
+        Panel::lines(
+            "Pending dead letters",
+            "short",
+            "Failed records that wait for the dead-letter topic.",
+            "{{group}}",
+            by_group("klamm_share_dead_letter_pending_records"),
+        ),
+        Panel::lines(
+            "Discarded records",
+            "cps",
+            "Failed records of groups that have no dead-letter topic.",
+            "discarded",
+            total("klamm_share_discarded_records_total"),
+        ),
+    ];
+    Row { title: "Queues", panels }
 }
 
 fn sizes() -> Row {

@@ -47,7 +47,12 @@ impl Drop for SessionOwner {
 pub(super) fn release(shards: &Router<Shard>, session: &SessionKey) {
     for index in 0..shards.len() {
         let session = session.clone();
-        shards.shard(index).send(Box::new(move |shard| shard.share.release(&session)));
+        shards.shard(index).send(Box::new(move |shard| {
+            // A shutdown closes all connections, which must not use up delivery attempts.
+            if !*shard.replicas.node.lifecycle.stopping().borrow() {
+                shard.share.release(&session);
+            }
+        }));
     }
 }
 

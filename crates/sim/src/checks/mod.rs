@@ -16,6 +16,7 @@ mod nothing_invented;
 mod offsets_dense;
 mod one_owner_per_generation;
 mod order_per_partition;
+pub mod queues;
 mod reads_agree;
 mod reads_intact;
 mod recovers;

@@ -46,6 +46,7 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::Transaction(_)
             | Event::Holds(_)
             | Event::GroupsEnd(_)
+            | Event::Job(..)
             | Event::Healed
             | Event::Placed { .. }
             | Event::LeftBehind { .. }

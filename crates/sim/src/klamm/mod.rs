@@ -7,6 +7,7 @@
 //! | `group` | joins, reads, commits, leaves or dies; asks for positions |
 //! | `transactions` | replaces these three in a run with transactions |
 //! | `rebalance` | replaces them in a run with consumer and streams groups |
+//! | `queues` | replaces them in a run with a share group |
 //! | `moves` | moves replicas and leaders about, where there are several brokers |
 //! | `upkeep` | takes votes, drains, leases, asks for equal shares, lets a broker come and go: what people do |
 //! | `bucket` | at the end, looks for what is in the bucket and should not be, and for what is not and should |
@@ -39,6 +40,7 @@ mod bucket;
 mod group;
 mod moves;
 mod produce;
+mod queues;
 mod read;
 mod rebalance;
 mod replicas;
@@ -72,6 +74,8 @@ pub enum Workload {
     Transactions,
     /// Members of consumer and streams groups.
     Groups,
+    /// Workers of a share group.
+    Queues,
 }
 
 /// A run with real brokers. Make one for each run.
@@ -125,6 +129,7 @@ impl System for Klamm {
             Workload::Records => &checks::ALL,
             Workload::Transactions => &checks::transactions::ALL,
             Workload::Groups => &checks::groups::ALL,
+            Workload::Queues => &checks::queues::ALL,
         }
     }
 
@@ -158,6 +163,7 @@ impl System for Klamm {
             Workload::Records => &[],
             Workload::Transactions => transactions::SETTINGS,
             Workload::Groups => rebalance::SETTINGS,
+            Workload::Queues => queues::SETTINGS,
         };
         let settings = settings(simulation.seed(), voters, (self.id(host), host), more);
         let (storm, failing) = (simulation.clone(), Rc::clone(&self.failing));
@@ -260,6 +266,7 @@ impl System for Klamm {
             Workload::Records => {}
             Workload::Transactions => return transactions::start(simulation, &stage),
             Workload::Groups => return rebalance::start(simulation, &stage),
+            Workload::Queues => return queues::start(simulation, &stage),
         }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
             stage.record(Event::Wanted { partition });
@@ -298,6 +305,9 @@ impl System for Klamm {
         let auditor = simulation.add_host("auditor");
         let world = simulation.world(auditor);
         let stage = Rc::new(Stage::new(self.brokers, simulation.seed(), Rc::clone(history)));
+        if self.workload == Workload::Queues {
+            return Box::pin(queues::audit(world, stage));
+        }
         if self.workload == Workload::Transactions {
             return Box::pin(transactions::audit(world, stage));
         }

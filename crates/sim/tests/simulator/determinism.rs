@@ -31,6 +31,11 @@ fn the_group_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Groups);
 }
 
+#[test]
+fn the_queue_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Queues);
+}
+
 fn check(workload: Workload) {
     let panics = Panics::listen();
     let run =

@@ -9,6 +9,7 @@
 mod debezium;
 mod engines;
 mod harness;
+mod queues;
 mod transfers;
 
 use std::time::Duration;
@@ -36,6 +37,8 @@ enum Scenario {
     Flink,
     Spark,
     LogShipping,
+    Jobs,
+    WorkQueue,
 }
 
 fn main() -> Result<()> {
@@ -54,6 +57,8 @@ fn main() -> Result<()> {
             Scenario::Flink => engines::flink(),
             Scenario::Spark => engines::spark(),
             Scenario::LogShipping => engines::log_shipping(),
+            Scenario::Jobs => queues::jobs(),
+            Scenario::WorkQueue => queues::example(),
         };
         match result {
             Ok(()) => println!("{scenario:?}: passed"),

@@ -1,0 +1,230 @@
+//! Jobs per second and broker CPU per job for a share group on three brokers.
+//!
+//! Twenty workers drain a backlog in three partitions. They acknowledge with their next fetch, as Java's consumer does,
+//! and only confirmed accepts count. Both products keep their default durability and lock limits.
+
+use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use client::share::{Ack, ShareConsumer, ShareOptions};
+use client::{Admin, Producer, ProducerOptions, ProducerRecord, TopicPartition};
+use e2e::cluster::{Cluster, Product, Spec};
+use tokio::sync::Barrier;
+
+use crate::server::cpu_of;
+use crate::transactions::with_clients;
+
+const TOPIC: &str = "jobs";
+const PARTITIONS: i32 = 3;
+const WORKERS: i32 = 20;
+const JOB: [u8; 100] = [7; 100];
+/// The default `batch.size` of Java's producer.
+const BATCH_BYTES: usize = 16 << 10;
+/// Records per fetch, and whether that is a strict limit. The first is the default of Java's consumer.
+const CASES: [(i32, bool); 2] = [(500, false), (10, true)];
+const ROUNDS: usize = 3;
+/// Lets each new group settle quickly.
+const SETTINGS: [&str; 3] = [
+    "group.share.min.heartbeat.interval.ms=500",
+    "group.share.heartbeat.interval.ms=500",
+    "group.share.assignment.interval.ms=0",
+];
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The klamm binary.
+    #[arg(long)]
+    klamm: PathBuf,
+    /// Jobs in the topic. A measurement ends early once three quarters are done.
+    #[arg(long, default_value_t = 4_500_000)]
+    jobs: u64,
+    /// Seconds per measurement.
+    #[arg(long, default_value_t = 3)]
+    seconds: u64,
+    /// Seconds of load before the measurements, for Java's compiler.
+    #[arg(long, default_value_t = 70)]
+    warmup: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Measured {
+    per_second: f64,
+    /// Of all brokers together.
+    cpu_micros: f64,
+}
+
+pub(crate) fn run(args: &Args) -> Result<()> {
+    let queues = [
+        Queue::start(Product::Klamm(args.klamm.canonicalize()?), args.jobs, args.warmup.min(2))?,
+        Queue::start(Product::kafka()?, args.jobs, args.warmup)?,
+    ];
+    println!(
+        "| Records per fetch | Klamm jobs/s | Kafka jobs/s | Ratio | Klamm CPU µs/job | Kafka CPU µs/job | Ratio |"
+    );
+    let mut is_met = true;
+    for case in CASES {
+        let mut rounds = [Vec::new(), Vec::new()];
+        for side in [0, 1].repeat(ROUNDS) {
+            rounds[side].push(queues[side].measure(case, args.seconds)?);
+        }
+        let [ours, theirs] = rounds.map(|mut all| {
+            all.sort_by(|a, b| a.per_second.total_cmp(&b.per_second));
+            all[ROUNDS / 2]
+        });
+        let (speed, cost) =
+            (ours.per_second / theirs.per_second, ours.cpu_micros / theirs.cpu_micros);
+        println!(
+            "| {} | {:.0} | {:.0} | {speed:.2} | {:.2} | {:.2} | {cost:.2} |",
+            case.0, ours.per_second, theirs.per_second, ours.cpu_micros, theirs.cpu_micros
+        );
+        is_met &= speed >= 1.5 && cost <= 0.5;
+    }
+    ensure!(is_met, "missed a target: 1.5 times Kafka's jobs per second at half its CPU per job");
+    Ok(())
+}
+
+struct Queue {
+    cluster: Cluster,
+    jobs: u64,
+    groups: Cell<usize>,
+}
+
+impl Queue {
+    fn start(product: Product, jobs: u64, warmup: u64) -> Result<Self> {
+        let settings = SETTINGS.map(str::to_owned).into();
+        let cluster = Cluster::launch(Spec {
+            count: 3,
+            product,
+            network: None,
+            settings,
+            prefix: Vec::new(),
+            machines: None,
+        })?;
+        cluster.create_topic(TOPIC, PARTITIONS)?;
+        cluster.settle(TOPIC)?;
+        with_clients(&cluster, PARTITIONS, |client, index| {
+            fill(client, index, jobs / PARTITIONS as u64)
+        })?;
+        // Writeback of the backlog must not overlap a measurement.
+        e2e::cache::run(std::process::Command::new("sync").arg("-f").arg(cluster.disk(1)))?;
+        let (queue, began) = (Self { cluster, jobs, groups: Cell::new(0) }, Instant::now());
+        for case in CASES.into_iter().cycle().take_while(|_| began.elapsed().as_secs() < warmup) {
+            queue.measure(case, warmup.div_ceil(8))?;
+        }
+        Ok(queue)
+    }
+
+    /// Reads the topic from its start with a new group.
+    fn measure(&self, (max_records, is_strict): (i32, bool), seconds: u64) -> Result<Measured> {
+        let group = format!("workers-{}", self.groups.replace(self.groups.get() + 1));
+        with_clients(&self.cluster, 1, |client, _| {
+            let starts =
+                (0..PARTITIONS).map(|index| (TopicPartition::new(TOPIC, index), 0)).collect();
+            let (admin, group) = (Admin::new(client), group.clone());
+            async move {
+                Ok(admin
+                    .cluster()
+                    .retry(async || admin.alter_share_offsets(&group, &starts).await)
+                    .await?)
+            }
+        })?;
+        let options = ShareOptions {
+            max_records,
+            is_strict,
+            ..ShareOptions::new(group, vec![TOPIC.to_owned()])
+        };
+        let round = Rc::new(Round {
+            brokers: self.cluster.processes(),
+            limit: (Duration::from_secs(seconds), self.jobs * 3 / 4),
+            joined: Barrier::new(WORKERS as usize),
+            progress: RefCell::new(None),
+            result: Cell::new(None),
+        });
+        with_clients(&self.cluster, WORKERS, |client, _| {
+            work(client, options.clone(), Rc::clone(&round))
+        })?;
+        round.result.get().context("the round did not finish")
+    }
+}
+
+async fn fill(client: client::Cluster, partition: i32, jobs: u64) -> Result<()> {
+    let producer =
+        Producer::new(client, ProducerOptions { batch_bytes: BATCH_BYTES, ..Default::default() });
+    let job = ProducerRecord {
+        topic: TOPIC.to_owned(),
+        partition: Some(partition),
+        value: Some(Bytes::from_static(&JOB)),
+        ..Default::default()
+    };
+    for first in (0..jobs).step_by(50_000) {
+        let mut deliveries = Vec::new();
+        for _ in first..jobs.min(first + 50_000) {
+            deliveries.push(producer.send(job.clone()).await?);
+        }
+        for delivery in deliveries {
+            delivery.wait().await?;
+        }
+    }
+    Ok(())
+}
+
+/// One measurement, which starts with the first confirmed accept.
+struct Round {
+    brokers: Vec<u32>,
+    limit: (Duration, u64),
+    joined: Barrier,
+    /// The start, the brokers' CPU time then, and the jobs since.
+    progress: RefCell<Option<(Instant, f64, u64)>>,
+    result: Cell<Option<Measured>>,
+}
+
+impl Round {
+    fn count(&self, accepted: u64) -> Result<()> {
+        let cpu = || cpu_of(&self.brokers).map(|(user, system)| user + system);
+        match &mut *self.progress.borrow_mut() {
+            _ if accepted == 0 || self.result.get().is_some() => {}
+            progress @ None => *progress = Some((Instant::now(), cpu()?, 0)),
+            Some((began, cpu_before, jobs)) => {
+                *jobs += accepted;
+                if began.elapsed() >= self.limit.0 || *jobs >= self.limit.1 {
+                    self.result.set(Some(Measured {
+                        per_second: *jobs as f64 / began.elapsed().as_secs_f64(),
+                        cpu_micros: (cpu()? - *cpu_before) * 1e6 / *jobs as f64,
+                    }));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn work(client: client::Cluster, options: ShareOptions, round: Rc<Round>) -> Result<()> {
+    let mut member = ShareConsumer::new(client.clone(), options);
+    let joined = client.retry(async || member.heartbeat().await).await;
+    round.joined.wait().await;
+    joined?;
+    // The first poll then gets the final assignment.
+    client.world().clock.sleep(HEARTBEAT_INTERVAL).await;
+    let (mut unconfirmed, deadline) = (0, Instant::now() + round.limit.0 + Duration::from_secs(60));
+    while round.result.get().is_none() {
+        ensure!(Instant::now() < deadline, "no jobs are delivered");
+        let poll = async || {
+            let sent = std::mem::take(&mut unconfirmed);
+            Ok((sent, member.poll().await?))
+        };
+        let (sent, polled) = client.retry(poll).await?;
+        round.count(if polled.ack_error.is_none() { sent } else { 0 })?;
+        for delivery in &polled.deliveries {
+            for range in &delivery.ranges {
+                member.acknowledge(delivery, range.first_offset..=range.last_offset, Ack::Accept);
+                unconfirmed += range.last_offset.abs_diff(range.first_offset) + 1;
+            }
+        }
+    }
+    Ok(member.close().await?)
+}

@@ -1,0 +1,94 @@
+//! The events and properties of the queue workload.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Check, Verdict};
+use crate::history::{Event, History, Moment};
+
+/// The group's `share.delivery.count.limit`.
+pub const DELIVERY_LIMIT: i16 = 3;
+
+/// A record of the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Job {
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: i64,
+    /// Its value.
+    pub number: u32,
+}
+
+/// What a client saw of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobEvent {
+    /// Its producer got an acknowledgement.
+    Produced,
+    /// A fetch that started at this moment returned it, with this delivery count.
+    Delivered(Moment, i16),
+    /// A worker is about to send an accept.
+    Accepting,
+    /// The accept was confirmed.
+    Accepted,
+    /// A reject was confirmed.
+    Rejected,
+    /// The dead-letter topic has it at the end.
+    DeadLetter,
+}
+
+/// All properties of queues. The run also fails if the queue cannot be drained.
+pub const ALL: [Check; 3] = [
+    Check { name: "delivery_limit", judge: delivery_limit },
+    Check { name: "no_lost_job", judge: no_lost_job },
+    Check { name: "no_redelivery", judge: no_redelivery },
+];
+
+fn events(history: &History) -> impl Iterator<Item = (Moment, Job, JobEvent)> {
+    history.events().filter_map(|(moment, event)| match event {
+        Event::Job(job, event) => Some((moment, *job, *event)),
+        _ => None,
+    })
+}
+
+fn delivery_limit(history: &History) -> Verdict {
+    let mut verdict = Verdict::default();
+    for (_, job, event) in events(history) {
+        if let JobEvent::Delivered(_, count) = event {
+            verdict.judge((1..=DELIVERY_LIMIT).contains(&count), || {
+                format!("attempt {count} of {job:?}")
+            });
+        }
+    }
+    verdict
+}
+
+/// Every job is accepted or dead-lettered, and every rejected job is dead-lettered.
+fn no_lost_job(history: &History) -> Verdict {
+    let jobs = |kind| -> BTreeSet<_> {
+        events(history).filter(|it| it.2 == kind).map(|it| it.1).collect()
+    };
+    let accepted = &jobs(JobEvent::Accepting) - &jobs(JobEvent::Rejected);
+    let (mut verdict, done) = (Verdict::default(), &accepted | &jobs(JobEvent::DeadLetter));
+    for job in jobs(JobEvent::Produced) {
+        verdict.judge(done.contains(&job), || format!("{job:?} is lost"));
+    }
+    verdict
+}
+
+/// A confirmed accept or reject is final.
+fn no_redelivery(history: &History) -> Verdict {
+    let (mut verdict, mut settled) = (Verdict::default(), BTreeMap::new());
+    for (moment, job, event) in events(history) {
+        let earlier: Option<(Moment, JobEvent)> = settled.get(&job).copied();
+        let holds = match event {
+            JobEvent::Accepted | JobEvent::Rejected => {
+                settled.insert(job, (moment, event)).is_none()
+            }
+            JobEvent::Delivered(fetched, _) => earlier.is_none_or(|(at, _)| fetched <= at),
+            JobEvent::DeadLetter => earlier.is_none_or(|(_, how)| how == JobEvent::Rejected),
+            JobEvent::Produced | JobEvent::Accepting => continue,
+        };
+        verdict.judge(holds, || format!("{job:?}: {event:?} after {earlier:?}"));
+    }
+    verdict
+}

@@ -1,0 +1,245 @@
+//! The queue workload: members of a share group accept, release, reject and renew jobs, stall, and disconnect.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Buf;
+use client::admin::{ConfigResource, OffsetAt};
+use client::share::{Ack, ShareConsumer, ShareOptions};
+use client::{
+    Admin, ConsumedRecord, Consumer, ConsumerOptions, Error, Isolation, Producer, ProducerOptions,
+    ProducerRecord, TopicPartition,
+};
+use engine::metadata::CONSUMER_OFFSETS;
+use wire::ErrorCode;
+use world::World;
+use world::simulated::Simulation;
+
+use super::{ORDERS, PAUSE, Stage, draw, draw_millis, moves, partition};
+use crate::checks::queues::{DELIVERY_LIMIT, Job, JobEvent};
+use crate::history::Event;
+
+/// Broker settings of this workload.
+pub(super) const SETTINGS: &[(&str, &str)] = &[
+    ("offsets.topic.num.partitions", "1"),
+    ("log.cleaner.backoff.ms", "8000"),
+    ("group.share.min.record.lock.duration.ms", "2000"),
+    ("group.share.record.lock.duration.ms", "2000"),
+    ("group.share.partition.max.record.locks", "100"),
+    ("group.share.min.heartbeat.interval.ms", "2000"),
+    ("group.share.heartbeat.interval.ms", "2000"),
+    ("group.share.min.session.timeout.ms", "6000"),
+    ("group.share.session.timeout.ms", "6000"),
+];
+const GROUP: &str = "workers";
+const DEAD_LETTERS: &str = "dlq.workers";
+const PARTITIONS: i32 = 2;
+
+/// Starts the clients.
+pub(super) fn start(simulation: &Simulation, stage: &Rc<Stage>) {
+    let host = |name| simulation.add_host(name);
+    simulation.start(host("admin"), |world| Box::pin(administer(world, Rc::clone(stage))));
+    simulation.start(host("producer"), |world| Box::pin(produce(world, Rc::clone(stage))));
+    for name in ["worker-1", "worker-2", "worker-3"] {
+        simulation.start(host(name), |world| Box::pin(work(world, Rc::clone(stage))));
+    }
+}
+
+/// Configures the group before its topic exists, then keeps moving all partitions.
+async fn administer(world: World, stage: Rc<Stage>) {
+    let admin = Admin::new(stage.cluster(&world, Duration::ZERO));
+    while set_up(&admin, &stage).await.is_err() {
+        world.clock.sleep(PAUSE).await;
+    }
+    if stage.brokers > 1 {
+        let all = [(ORDERS, 0), (ORDERS, 1), (DEAD_LETTERS, 0), (CONSUMER_OFFSETS, 0)];
+        moves::shuffle_among(
+            world,
+            stage,
+            all.map(|(topic, index)| partition(topic, index)).into(),
+        )
+        .await;
+    }
+}
+
+async fn set_up(admin: &Admin, stage: &Stage) -> Result<(), Error> {
+    let settings = [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.delivery.count.limit", &DELIVERY_LIMIT.to_string()),
+        ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    let changes = settings.map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
+    admin.alter_configs(&ConfigResource::Group(GROUP.into()), &changes.into(), false).await?;
+    let mut dead_letters = stage.topic(DEAD_LETTERS, 1);
+    dead_letters.configs.insert("errors.deadletterqueue.group.enable".into(), "true".into());
+    for topic in [stage.topic(ORDERS, PARTITIONS), dead_letters] {
+        match admin.create_topic(&topic, false).await {
+            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+async fn produce(world: World, stage: Rc<Stage>) {
+    let options =
+        ProducerOptions { delivery_timeout: Duration::from_secs(4), ..Default::default() };
+    let producer = Producer::new(stage.cluster(&world, Duration::ZERO), options);
+    for partition in (0..PARTITIONS).cycle() {
+        world.clock.sleep(draw_millis(&world, "pace", 2400)).await;
+        let mut sent = Vec::new();
+        for number in (0..=draw(&world, "jobs", 40)).map(|_| stage.next_producer()) {
+            let value = Some(number.to_be_bytes().to_vec().into());
+            let record = ProducerRecord {
+                topic: ORDERS.into(),
+                partition: Some(partition),
+                value,
+                ..Default::default()
+            };
+            let Ok(delivery) = producer.send(record).await else { break };
+            sent.push((number, delivery));
+        }
+        for (number, delivery) in sent {
+            if let Some(offset) = delivery.wait().await.ok().and_then(|it| it.offset) {
+                stage.record(Event::Job(Job { partition, offset, number }, JobEvent::Produced));
+            }
+        }
+    }
+}
+
+fn job(record: &ConsumedRecord) -> Job {
+    let number = record.value.clone().expect("every job has a value").get_u32();
+    Job { partition: record.partition, offset: record.offset, number }
+}
+
+struct Worker<'a> {
+    world: &'a World,
+    stage: &'a Stage,
+    member: ShareConsumer,
+    /// Recorded if the queued acknowledgements are confirmed.
+    unconfirmed: Vec<Event>,
+}
+
+impl<'a> Worker<'a> {
+    fn new(world: &'a World, stage: &'a Stage) -> Self {
+        let options = ShareOptions {
+            max_wait: Duration::from_secs(2),
+            ..ShareOptions::new(GROUP, vec![ORDERS.into()])
+        };
+        let member = ShareConsumer::new(stage.cluster(world, Duration::ZERO), options);
+        Self { world, stage, member, unconfirmed: Vec::new() }
+    }
+
+    /// Polls once, and acknowledges at once or with the next poll. A reliable worker accepts everything without delay.
+    async fn step(&mut self, is_reliable: bool) {
+        let (world, fetched) = (self.world, self.stage.history.borrow().now());
+        let polled = self.member.poll().await;
+        self.confirm(polled.as_ref().is_ok_and(|it| it.ack_error.is_none()));
+        let Ok(polled) = polled else { return world.clock.sleep(5 * PAUSE).await };
+        let roll =
+            |concern, sides| if is_reliable { u64::MAX } else { draw(world, concern, sides) };
+        for delivery in &polled.deliveries {
+            let jobs = self.member.records(delivery).expect("the batches are intact");
+            for (record, count) in &jobs {
+                self.stage.record(Event::Job(job(record), JobEvent::Delivered(fetched, *count)));
+            }
+            if !is_reliable {
+                world
+                    .clock
+                    .sleep(draw_millis(
+                        world,
+                        "work",
+                        if roll("stall", 8) == 0 { 3000 } else { 600 },
+                    ))
+                    .await;
+            }
+            for job in jobs.iter().map(|(record, _)| job(record)) {
+                let ack = match roll("outcome", 40) {
+                    // The first two leave the lock to expire.
+                    0 => continue,
+                    1 => Ack::Renew,
+                    2 | 3 => Ack::Release,
+                    4 => {
+                        self.unconfirmed.push(Event::Job(job, JobEvent::Rejected));
+                        Ack::Reject
+                    }
+                    _ => {
+                        self.stage.record(Event::Job(job, JobEvent::Accepting));
+                        self.unconfirmed.push(Event::Job(job, JobEvent::Accepted));
+                        Ack::Accept
+                    }
+                };
+                self.member.acknowledge(delivery, job.offset..=job.offset, ack);
+            }
+        }
+        if roll("piggyback", 2) != 0 {
+            let result = self.member.commit().await;
+            self.confirm(result.is_ok());
+        }
+    }
+
+    fn confirm(&mut self, is_confirmed: bool) {
+        self.unconfirmed
+            .drain(..)
+            .filter(|_| is_confirmed)
+            .for_each(|event| self.stage.record(event));
+    }
+}
+
+async fn work(world: World, stage: Rc<Stage>) {
+    loop {
+        let mut worker = Worker::new(&world, &stage);
+        worker.member.options.is_strict = draw(&world, "mode", 2) == 0;
+        worker.member.options.max_records = 5 + draw(&world, "max-records", 30) as i32;
+        while draw(&world, "lifetime", 25) != 0 {
+            worker.step(false).await;
+        }
+        if draw(&world, "crash", 2) == 0 {
+            let _ = worker.member.close().await;
+        }
+    }
+}
+
+/// Drains the queue, then reads the dead letters.
+pub(super) async fn audit(world: World, stage: Rc<Stage>) {
+    let admin = Admin::new(stage.cluster(&world, Duration::from_secs(60)));
+    // Faults may have delayed the setup until the end.
+    while set_up(&admin, &stage).await.is_err() {
+        world.clock.sleep(PAUSE).await;
+    }
+    let mut worker = Worker::new(&world, &stage);
+    loop {
+        worker.step(true).await;
+        let offsets = admin.share_offsets(GROUP).await.unwrap_or_default();
+        let is_drained =
+            offsets.values().filter(|it| it.lag == Some(0)).count() == PARTITIONS as usize;
+        if is_drained && read_dead_letters(&admin, &stage).await.is_ok() {
+            return;
+        }
+    }
+}
+
+async fn read_dead_letters(admin: &Admin, stage: &Stage) -> Result<(), Error> {
+    let source = TopicPartition::new(DEAD_LETTERS, 0);
+    let ends = admin
+        .offsets_or_end(OffsetAt::Latest, &[source.clone()].into(), Isolation::Committed)
+        .await?;
+    let mut consumer = Consumer::new(admin.cluster().clone(), ConsumerOptions::default());
+    consumer.seek(source.clone(), 0);
+    while consumer.positions().get(&source) < ends.get(&source) {
+        for letter in consumer.poll().await? {
+            let header = |name: &str| {
+                let (_, value) = letter.headers.iter().find(|(key, _)| key == name)?;
+                str::from_utf8(value.as_ref()?).ok()?.parse::<i32>().ok()
+            };
+            let [partition, offset] = ["__dlq.errors.partition", "__dlq.errors.offset"]
+                .map(|it| header(it).expect("it is set"));
+            stage.record(Event::Job(
+                Job { partition, offset: offset.into(), ..job(&letter) },
+                JobEvent::DeadLetter,
+            ));
+        }
+    }
+    Ok(())
+}
