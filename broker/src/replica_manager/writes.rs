@@ -97,7 +97,7 @@ impl ReplicaManager {
         loop {
             self.node.world.clock.sleep(READ_CACHE_INTERVAL).await;
             for partition in self.open_partitions() {
-                partition.borrow().log.expire_read_caches();
+                partition.borrow_mut().log.expire_read_caches();
                 turns.step().await;
             }
         }

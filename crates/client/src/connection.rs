@@ -32,7 +32,7 @@ const ANSWER_BYTES_MAX: usize = 160 << 20;
 /// Bytes read at a time while no large answer is under way: a small one comes whole, with its length.
 const READ_BYTES: usize = 16 << 10;
 /// Room that an answer gets because its length says so.
-const ROOM_BYTES_MAX: usize = 4 << 20;
+const ROOM_BYTES_MAX: usize = 16 << 20;
 /// How long connecting and asking for versions may take.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// What the first request is asked at: every broker since 2.4 understands it, and older ones say so.
@@ -403,13 +403,17 @@ async fn write_requests(
 async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::io::Result<()> {
     // What is missing of a large answer passes it by, and is not copied.
     let mut read = BufReader::with_capacity(READ_BYTES, read);
+    let mut answer = BytesMut::new();
     loop {
         let mut prefix = [0; frame::LENGTH_BYTES];
         read.read_exact(&mut prefix).await?;
         let length = frame::length(&prefix, ANSWER_BYTES_MAX).map_err(std::io::Error::other)?;
         let length = length.expect("the prefix was read whole");
-        // Memory that nobody writes to costs next to nothing. Beyond that the buffer grows with the bytes that really come.
-        let mut answer = BytesMut::with_capacity(length.min(ROOM_BYTES_MAX));
+        // Consecutive large responses reuse one buffer; a small one releases it.
+        if length <= READ_BYTES || !answer.try_reclaim(length) {
+            // Untouched memory is cheap. Beyond this, the buffer grows with the bytes that arrive.
+            answer = BytesMut::with_capacity(length.min(ROOM_BYTES_MAX));
+        }
         let mut limited = (&mut read).take(length as u64);
         while answer.len() < length {
             if limited.read_buf(&mut answer).await? == 0 {
@@ -420,6 +424,6 @@ async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::i
             return Err(std::io::Error::other("received a response without a request"));
         };
         // Who asked may have given up.
-        let _ = asker.send(answer.freeze());
+        let _ = asker.send(answer.split().freeze());
     }
 }

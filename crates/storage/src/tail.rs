@@ -13,6 +13,8 @@ const PIECES_MAX: usize = 512;
 
 /// After this many bytes without a consumer, only followers still need the tail.
 const UNREAD_BYTES_MAX: usize = 2 << 20;
+/// Enough for consumers that keep up.
+const CAUGHT_UP_BYTES: usize = 1 << 20;
 
 /// Batches written together.
 struct Chunk {
@@ -32,11 +34,13 @@ pub(crate) struct Tail {
     cap: usize,
     /// Bytes appended since a consumer last read the log.
     unread: usize,
+    /// Whether a read has recently asked for records before the tail.
+    pub(crate) was_missed: bool,
 }
 
 impl Tail {
     pub(crate) fn new(cap: usize) -> Self {
-        Self { chunks: VecDeque::new(), bytes: 0, cap, unread: 0 }
+        Self { chunks: VecDeque::new(), bytes: 0, cap, unread: 0, was_missed: false }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -78,9 +82,14 @@ impl Tail {
         self.unread = 0;
     }
 
-    /// Drops the committed chunks if no consumer is reading.
+    /// Drops the committed chunks that no consumer is likely to read.
     pub(crate) fn commit(&mut self, high_watermark: Offset) {
-        while self.unread > UNREAD_BYTES_MAX
+        let keep = match self.was_missed {
+            _ if self.unread > UNREAD_BYTES_MAX => 0,
+            true => self.cap,
+            false => CAUGHT_UP_BYTES,
+        };
+        while self.bytes > keep
             && let Some(oldest) = self.chunks.pop_front_if(|it| it.end <= high_watermark)
         {
             self.bytes -= oldest.bytes.len();

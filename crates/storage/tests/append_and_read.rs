@@ -530,3 +530,22 @@ fn a_deletion_that_has_failed_can_be_run_again() {
     let left = disk.read_dir(folder.parent().unwrap()).unwrap();
     assert!(left.iter().all(|entry| !entry.is_dir), "{left:?}");
 }
+
+#[test]
+fn the_tail_grows_only_for_consumers_that_lag() {
+    let mut house = House::new(engine::log::LogConfig::default());
+    house.log.set_tail_cap(16 << 20);
+    let cached_mib = |house: &mut House, has_consumer: bool| {
+        for _ in 0..40 {
+            house.append(&House::batch(&[&"x".repeat(100_000)], NOW_MS));
+            if has_consumer {
+                house.log.note_consumer();
+            }
+        }
+        house.log.tail_bytes().div_ceil(1 << 20)
+    };
+    assert_eq!(cached_mib(&mut house, true), 1);
+    house.read(0, 1).unwrap();
+    assert_eq!(cached_mib(&mut house, true), 5);
+    assert_eq!(cached_mib(&mut house, false), 0);
+}

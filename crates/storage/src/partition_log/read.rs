@@ -39,6 +39,7 @@ impl PartitionLog {
             // Others have taken the room, or nothing was asked for: that is no reason to go to the disk.
             return Ok(Read::Memory(Vec::new()));
         }
+        self.tail.was_missed = true;
         let index = self.segment_of(request.from);
         let mut parts = Vec::with_capacity(1);
         for segment in self.segments.range(index..).take(SEGMENTS_MAX) {
@@ -62,7 +63,8 @@ impl PartitionLog {
     }
 
     /// Ages the read caches. A batch counts as verified until the second call after it was written or read.
-    pub fn expire_read_caches(&self) {
+    pub fn expire_read_caches(&mut self) {
+        self.tail.was_missed = false;
         self.segments.iter().for_each(|segment| segment.cache.expire());
     }
 
