@@ -103,7 +103,10 @@ impl LiveGroup {
             Duration::from_secs(120),
             || {
                 if !is_stable {
-                    self.cluster.write_to_each(TOPIC, 5)?;
+                    for index in 0..PARTITIONS {
+                        self.cluster
+                            .produce(&format!("{TOPIC} -p {index}"), &"order\n".repeat(5))?;
+                    }
                     self.written += 5 * PARTITIONS as usize;
                     let listed: serde_json::Value =
                         serde_json::from_str(&self.cluster.does("group list -o json")?)?;

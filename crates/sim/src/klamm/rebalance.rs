@@ -1,6 +1,6 @@
 //! The group workload. Members join, revoke slowly, leave and vanish while their topic grows.
 //!
-//! Each new member of the mixed group picks a protocol, so that the group converts in both directions.
+//! The mixed group migrates back and forth: new members prefer one protocol in each phase of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -23,6 +23,7 @@ use crate::checks::groups::{GROUPS, Holding, PARTITIONS, WORKERS, convergence};
 use crate::history::Event;
 use crate::storm::SharedHistory;
 
+const PHASE_SECONDS: u64 = 18;
 const TOPIC: &str = "events";
 const SESSION_MS: i32 = 6000;
 const SESSION: Duration = Duration::from_millis(SESSION_MS as u64);
@@ -147,13 +148,15 @@ impl Worker {
 
     /// Runs one member. After the last fault it stays, unless it is fenced.
     async fn live(&self, life: u32) {
-        let is_classic = self.group == GROUPS[0] && self.chance("protocol", 2);
+        let phase = self.simulation.seed() + self.simulation.elapsed().as_secs() / PHASE_SECONDS;
+        let is_classic =
+            self.group == GROUPS[0] && phase.is_multiple_of(2) != self.chance("protocol", 10);
         let mut member = Member::default();
         if !is_classic {
             member.id = format!("{}-{life}", self.index).into();
             member.instance_id = self.chance("static", 3).then(|| self.index.to_string().into());
         }
-        let end = self.simulation.elapsed() + draw_millis(&self.world, "life", 25_000);
+        let end = self.simulation.elapsed() + draw_millis(&self.world, "life", 12_000);
         let is_healed =
             || self.stage.history.borrow().events().any(|(_, it)| matches!(it, Event::Healed));
         while self.simulation.elapsed() < end || is_healed() {
