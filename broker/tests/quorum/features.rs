@@ -73,10 +73,9 @@ fn a_broker_of_an_older_build_joins_until_the_level_is_finalized() {
         assert_eq!(older_build_registers(cluster, leader).await, UNSUPPORTED_VERSION);
         let admin = client::Admin::new(cluster.clients());
         let downgrade = client::admin::LevelChange::SafeDowngrade;
-        admin
-            .update_feature("transaction.version", 0, downgrade, false)
-            .await
-            .expect("it is unused");
+        for feature in engine::metadata::FEATURES.iter().filter(|it| it.name != NAME) {
+            admin.update_feature(feature.name, 0, downgrade, false).await.expect("it is unused");
+        }
         assert_eq!(older_build_registers(cluster, leader).await, 0, "level 1 is finalized");
         assert_eq!(finalize(cluster, other, 2, 1).await, INVALID_UPDATE_VERSION);
         let said = ask(cluster, leader, DescribeBrokersRequest::default()).await;

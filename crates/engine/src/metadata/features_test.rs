@@ -47,7 +47,8 @@ fn a_cluster_begins_with_its_id_and_the_newest_levels() {
     assert_eq!(cluster.run(|c| c.register_in(&id, registration(1, 1))), Ok(1));
     assert_eq!(cluster.image.cluster_id().map(AsRef::as_ref), Some("one"));
     let finalized: Vec<_> = cluster.image.features().collect();
-    let newest: Vec<_> = FEATURES.iter().map(|it| (it.name, *it.levels.end())).collect();
+    let mut newest: Vec<_> = FEATURES.iter().map(|it| (it.name, *it.levels.end())).collect();
+    newest.sort_unstable();
     assert_eq!(finalized, newest);
     // Neither is given twice.
     let other = "two".into();
@@ -155,7 +156,7 @@ fn transactions_stay_off_in_an_upgraded_cluster_until_they_are_finalized() {
     let mut cluster = Cluster::of(1);
     set(&mut cluster, 0, UpdateType::SafeDowngrade).unwrap();
     let mut old = registration(2, 1);
-    old.features.truncate(1);
+    old.features.retain(|it| &*it.name != super::TRANSACTION_VERSION);
     let epoch = cluster.run(|c| c.register_in(&"one".into(), old)).unwrap();
     assert!(!cluster.image.has_transactions());
     assert!(matches!(
@@ -169,4 +170,19 @@ fn transactions_stay_off_in_an_upgraded_cluster_until_they_are_finalized() {
     set(&mut cluster, 1, UpdateType::SafeDowngrade).unwrap();
     assert_eq!(set(&mut cluster, 0, UpdateType::SafeDowngrade), Err(FeatureProblem::Transactions));
     set(&mut cluster, 0, UpdateType::UnsafeDowngrade).unwrap();
+}
+
+#[test]
+fn a_group_protocol_is_disabled_safely_only_before_any_group_exists() {
+    for name in [super::GROUP_VERSION, super::STREAMS_VERSION] {
+        let disable = |cluster: &mut Cluster, update| {
+            let update = FeatureUpdate { name: name.to_owned(), level: 0, update };
+            cluster.run(|c| c.update_features(&[update], true)).map_err(|error| error.why)
+        };
+        let mut cluster = Cluster::of(1);
+        assert_eq!(disable(&mut cluster, UpdateType::SafeDowngrade), Ok(()));
+        cluster.create(crate::metadata::CONSUMER_OFFSETS, 1, 1);
+        assert_eq!(disable(&mut cluster, UpdateType::SafeDowngrade), Err(FeatureProblem::Groups));
+        assert_eq!(disable(&mut cluster, UpdateType::UnsafeDowngrade), Ok(()));
+    }
 }
