@@ -39,5 +39,7 @@ async fn create_internal_topics(call: &RequestContext, reply: &mut StreamsReply)
             failed.map(|(name, (_, cause))| format!("cannot create {name}: {cause}"))
         }
     };
-    reply.report_creation(failure.as_deref());
+    if let Some(cause) = failure {
+        reply.report_creation_failure(&cause);
+    }
 }

@@ -149,6 +149,7 @@ pub const LATER: &[Setting] = &[
     known("group.share.assignors", List, "simple", "The server-side partition assignors.").inert(ONE_ASSIGNOR),
     unset("alter.config.policy.class.name", Kind::Class, "The Java class that allows or denies changes of settings.").refused(PLUGIN),
     unset("create.topic.policy.class.name", Kind::Class, "The Java class that allows or denies new topics.").refused(PLUGIN),
+    known("sasl.kerberos.min.time.before.relogin", Long, "60000", "The delay between attempts to refresh a Kerberos login.").per_broker().inert("brokers do not log in with Kerberos"),
     unset("principal.builder.class", Kind::Class, "The Java class that builds the principal of a connection.").per_broker().refused(PLUGIN),
     known("config.providers", List, "", "Config providers that resolve values from external sources.").cluster_wide().refused(PLUGIN),
 ];

@@ -12,7 +12,7 @@ use wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 use super::assignor::{Assignor, Slot, Subscriptions};
 use super::membership::{Capacity, JOIN_EPOCH, Member, Membership, Protocol};
 use super::pattern::Pattern;
-use super::reconcile::{Sender, WAITING_INTERVAL_MS};
+use super::reconcile::{Sender, waiting_interval_ms};
 use super::records::grouped;
 use super::{Caller, HeartbeatError};
 use crate::TopicId;
@@ -153,14 +153,17 @@ impl Membership<Consumer> {
         self.subscribe(id, &replaced, &metadata, caller.available_bytes, step)?;
 
         let settings = step.cluster.group_settings(&self.id);
-        let mut interval_ms = settings.consumer_heartbeat_interval_ms;
+        let (interval_ms, mut is_scanning) = (settings.consumer_heartbeat_interval_ms, false);
         if let Some(pattern) =
             pattern_of(&metadata).and_then(|it| self.protocol.patterns.get_mut(it))
         {
-            if pattern.resolve(caller.principal.as_ref(), step) {
+            // As in Kafka, a joining member gets its named topics first, and the matches of a new pattern afterwards.
+            if sender.epoch == JOIN_EPOCH && !metadata.subscribed_topic_names.is_empty() {
+                is_scanning = true;
+            } else if pattern.resolve(caller.principal.as_ref(), step) {
                 self.bump_epoch();
-            } else if pattern.is_scanning() {
-                interval_ms = interval_ms.min(WAITING_INTERVAL_MS);
+            } else {
+                is_scanning = pattern.is_scanning();
             }
         }
         self.update_targets(&settings, step);
@@ -172,13 +175,13 @@ impl Membership<Consumer> {
                 topic(*id).is_some_and(|it| self.protocol.subscribes(&metadata, &it.name))
             });
         }
-        let has_changed = self.reconcile(id, sender.owned.as_ref());
+        let must_send = self.reconcile(id, sender.owned.as_ref());
         self.renew(id, !self.members[id].current.revoking.is_empty(), &settings, step.now);
 
         // Clients send all fields after an error, when they may have missed an assignment.
         let is_full = request.rebalance_timeout_ms >= 0 && sender.owned.is_some();
         let current = &self.members[id].current;
-        if has_changed || is_full || !is_current {
+        if must_send || is_full || !is_current {
             let topics = grouped(current.assigned.keys().copied()).map(|(topic_id, partitions)| {
                 TopicPartitions { topic_id, partitions, ..Default::default() }
             });
@@ -186,7 +189,10 @@ impl Membership<Consumer> {
                 Some(Assignment { topic_partitions: topics.collect(), ..Default::default() });
         }
         response.member_epoch = current.epoch;
-        response.heartbeat_interval_ms = self.heartbeat_interval_ms(id, interval_ms);
+        response.heartbeat_interval_ms = self.schedule_heartbeat(id, interval_ms, step.now);
+        if is_scanning {
+            response.heartbeat_interval_ms = waiting_interval_ms(interval_ms);
+        }
         Ok(response)
     }
 

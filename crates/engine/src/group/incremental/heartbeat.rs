@@ -105,6 +105,11 @@ impl Header<'_> {
             );
         }
         match self.epoch {
+            // librdkafka can send a partial heartbeat right after leaving. This error makes it send a full one.
+            JOIN_EPOCH if self.rebalance_timeout_ms < 0 && self.owned.is_none() => {
+                Err(GroupError::UnknownMemberId
+                    .because("a joining member must send a full heartbeat"))
+            }
             JOIN_EPOCH => {
                 require(
                     self.rebalance_timeout_ms >= 0,

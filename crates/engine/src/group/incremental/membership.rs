@@ -97,6 +97,10 @@ pub(crate) struct Member<P: Protocol> {
     pub(super) metadata: P::Metadata,
     pub(super) current: Current<P::Unit>,
     pub(super) target: BTreeSet<P::Unit>,
+    /// When its next heartbeat is expected; zero if unknown.
+    pub(super) next_heartbeat: Duration,
+    /// Its assignment changed, and it has not reported the new one yet.
+    pub(super) is_unconfirmed: bool,
     pub(super) session_deadline: Duration,
     /// When it must have revoked its units or, as a classic member, have joined or synced.
     pub(super) rebalance_deadline: Option<Duration>,
@@ -227,6 +231,8 @@ impl<P: Stored> Membership<P> {
             metadata: P::Metadata::default(),
             current: Current::default(),
             target: BTreeSet::new(),
+            next_heartbeat: Duration::ZERO,
+            is_unconfirmed: false,
             session_deadline: Duration::MAX,
             rebalance_deadline: None,
             bytes: 0,

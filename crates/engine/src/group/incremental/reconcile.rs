@@ -8,10 +8,15 @@ use super::membership::{JOIN_EPOCH, Membership, STATIC_LEAVE_EPOCH};
 use super::records::Stored;
 use crate::Now;
 use crate::group::GroupError;
-use crate::group::records::duration;
+use crate::group::records::{duration, millis};
 
-/// The heartbeat interval of a member that waits for the coordinator or for another member.
-pub(super) const WAITING_INTERVAL_MS: i32 = 500;
+/// The time that a member is expected to need for a revocation.
+const REVOCATION_MS: i32 = 100;
+
+/// The heartbeat interval of a member that waits. It cannot be much shorter: librdkafka uses it as the request timeout.
+pub(super) fn waiting_interval_ms(configured_ms: i32) -> i32 {
+    configured_ms - configured_ms / 2
+}
 
 /// The fields that both kinds of heartbeat have.
 pub(super) struct Sender<'a, U> {
@@ -97,8 +102,18 @@ impl<P: Stored> Membership<P> {
         self.is_restored = false;
     }
 
-    /// Advances a member as far as possible. Returns whether its assigned units changed.
+    /// Advances a member, and returns whether to send its assignment. That is repeated until the member confirms it,
+    /// because librdkafka does not ask again after a request has timed out.
     pub(super) fn reconcile(&mut self, id: &Arc<str>, owned: Option<&BTreeSet<P::Unit>>) -> bool {
+        let has_changed = self.advance(id, owned);
+        let member = self.member_mut(id);
+        let differs = owned.map(|owned| !member.current.assigned.keys().eq(owned));
+        member.is_unconfirmed = differs.unwrap_or(has_changed || member.is_unconfirmed);
+        has_changed || member.is_unconfirmed || !member.current.revoking.is_empty()
+    }
+
+    /// Moves a member as far towards its target as possible. Returns whether its assigned units changed.
+    fn advance(&mut self, id: &Arc<str>, owned: Option<&BTreeSet<P::Unit>>) -> bool {
         let member = &self.members[id];
         let may_own = |unit: &P::Unit| owned.is_none_or(|owned| owned.contains(unit));
         let is_done = member.current.epoch == self.assignment_epoch && member.has_target();
@@ -128,14 +143,26 @@ impl<P: Stored> Membership<P> {
         has_changed
     }
 
-    /// The heartbeat interval for a member. A shorter one lets a waiting member resume a released partition sooner.
-    pub(super) fn heartbeat_interval_ms(&self, id: &str, configured_ms: i32) -> i32 {
+    /// Returns a member's heartbeat interval. One that waits for units comes back just after their owners' next heartbeats.
+    pub(super) fn schedule_heartbeat(
+        &mut self,
+        id: &Arc<str>,
+        configured_ms: i32,
+        now: Now,
+    ) -> i32 {
         let member = &self.members[id];
         let is_waiting = self.assignment_epoch < self.epoch || !member.has_target();
+        let mut interval_ms = configured_ms;
         if is_waiting && member.current.revoking.is_empty() {
-            configured_ms.min(WAITING_INTERVAL_MS)
-        } else {
-            configured_ms
+            let awaited =
+                member.target.iter().filter(|it| !member.current.assigned.contains_key(*it));
+            let last =
+                awaited.flat_map(|it| self.owners(it.clone())).map(|it| it.next_heartbeat).max();
+            let released_ms = millis(last.unwrap_or_default().saturating_sub(now.tick))
+                .saturating_add(REVOCATION_MS);
+            interval_ms = released_ms.clamp(waiting_interval_ms(configured_ms), configured_ms);
         }
+        self.member_mut(id).next_heartbeat = now.after(duration(interval_ms));
+        interval_ms
     }
 }

@@ -14,7 +14,7 @@ use wire::{Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::assignor::Slot;
 use super::membership::{Capacity, JOIN_EPOCH, Member, Membership, Protocol};
-use super::reconcile::{Sender, WAITING_INTERVAL_MS};
+use super::reconcile::Sender;
 use super::records::grouped;
 use super::task_assignor::{Placement, Tasks};
 use super::topology::{Layout, StatusCode, Topology, inputs};
@@ -37,21 +37,13 @@ pub struct StreamsReply {
 }
 
 impl StreamsReply {
-    /// Adds the result of creating [`Self::missing_topics`] to the response.
-    pub fn report_creation(&mut self, failure: Option<&str>) {
-        let response = &mut self.response;
-        let mut statuses = response.status.iter_mut().flatten();
-        match (
-            failure,
-            statuses.find(|it| it.status_code == StatusCode::MissingInternalTopics as i8),
-        ) {
-            (Some(cause), Some(status)) => {
-                status.status_detail = format!("{}; {cause:.1000}", status.status_detail).into();
-            }
-            _ => {
-                response.heartbeat_interval_ms =
-                    response.heartbeat_interval_ms.min(WAITING_INTERVAL_MS);
-            }
+    /// Tells the member why [`Self::missing_topics`] were not created.
+    pub fn report_creation_failure(&mut self, cause: &str) {
+        let mut statuses = self.response.status.iter_mut().flatten();
+        if let Some(status) =
+            statuses.find(|it| it.status_code == StatusCode::MissingInternalTopics as i8)
+        {
+            status.status_detail = format!("{}; {cause:.1000}", status.status_detail).into();
         }
     }
 }
@@ -186,12 +178,12 @@ impl Membership<Streams> {
         }
         self.protocol.is_shutting_down |= request.shutdown_application;
         self.update_targets(&settings, step);
-        let has_changed = self.reconcile(id, sender.owned.as_ref());
+        let must_send = self.reconcile(id, sender.owned.as_ref());
         self.renew(id, !self.members[id].current.revoking.is_empty(), &settings, step.now);
 
         let current = &self.members[id].current;
-        let differs = sender.owned.as_ref().is_some_and(|owned| !current.assigned.keys().eq(owned));
-        if has_changed || differs || sender.epoch == JOIN_EPOCH {
+
+        if must_send || sender.epoch == JOIN_EPOCH {
             let ids = |role| {
                 let ids = by_subtopology(current.assigned.keys(), role);
                 Some(
@@ -209,7 +201,7 @@ impl Membership<Streams> {
         }
         response.member_epoch = current.epoch;
         response.heartbeat_interval_ms =
-            self.heartbeat_interval_ms(id, settings.streams_heartbeat_interval_ms);
+            self.schedule_heartbeat(id, settings.streams_heartbeat_interval_ms, step.now);
         response.status = Some(self.statuses());
         response.endpoint_information_epoch = self.revision & i32::MAX;
         if sender.epoch == JOIN_EPOCH

@@ -179,6 +179,7 @@ fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
     for (mut request, error) in [
         (member("a"), GroupMaxSizeReached),
         (member(" "), InvalidRequest),
+        (partial(&member("a")), UnknownMemberId),
         (member(&"a".repeat(40_000)), InvalidRequest),
         (with_pattern("a", "33rd"), InvalidRegularExpression),
         (with_pattern("0", "a)|(b"), InvalidRegularExpression),
@@ -196,4 +197,32 @@ fn invalid_heartbeats_and_exceeded_limits_change_nothing() {
     c.apply(&Record::Feature { name: GROUP_VERSION.into(), level: 0 });
     assert_eq!(c.beat(&mut member("0")), Err(UnsupportedVersion));
     assert_eq!((c.log.len(), c.groups.list().len()), (written, 1));
+}
+
+#[test]
+fn a_waiting_member_returns_after_the_owner_but_within_bounds() {
+    let (mut c, _, b) = pair();
+    for expected in [5000, 4100, 3100, 2500, 2500] {
+        let reply = c.ask(Request::ConsumerHeartbeat(Box::new(b.clone()), c.caller.clone()));
+        let Reply::ConsumerHeartbeat(Ok(response)) = reply else { panic!("{reply:?}") };
+        assert_eq!(response.heartbeat_interval_ms, expected);
+        c.wait(1);
+    }
+}
+
+fn partial(member: &Heartbeat) -> Heartbeat {
+    Heartbeat { rebalance_timeout_ms: -1, topic_partitions: None, ..member.clone() }
+}
+
+#[test]
+fn an_assignment_is_repeated_until_it_is_confirmed() {
+    let (mut c, a, b) = pair();
+    for (member, expected) in [(a, vec![0, 1]), (b, vec![2, 3])] {
+        // The first response is lost.
+        c.beat(&mut partial(&member)).unwrap();
+        let mut member = partial(&member);
+        assert_eq!(c.beat(&mut member), Ok(expected));
+        c.beat(&mut member).unwrap();
+        assert_eq!(c.beat(&mut partial(&member)), Ok(vec![]), "the response has no assignment");
+    }
 }
