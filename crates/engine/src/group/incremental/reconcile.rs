@@ -52,7 +52,7 @@ impl<P: Stored> Membership<P> {
             && sender
                 .owned
                 .as_ref()
-                .is_some_and(|owned| owned.iter().all(|it| current.assignment_epoch(it).is_some()));
+                .is_none_or(|owned| owned.iter().all(|it| current.assignment_epoch(it).is_some()));
         if sender.epoch != current.epoch && !is_retry {
             let message = format!("the member's epoch is {}, not {}", current.epoch, sender.epoch);
             return Err(GroupError::FencedMemberEpoch.because(message));
