@@ -131,7 +131,7 @@ impl Redrive<'_> {
             let offset = letter.offset;
             match self.restore(letter).await {
                 Ok(Some(record)) if !self.args.dry_run => {
-                    deliveries.push(self.producer.send(record).await?)
+                    deliveries.push(self.producer.send(record).await?);
                 }
                 Ok(_) => {}
                 Err(failure) => {

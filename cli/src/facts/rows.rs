@@ -229,6 +229,7 @@ mod tests {
         let partitions = [(0, partition(1, &[1, 2], 50, 20)), (1, partition(2, &[2], 30, 0))];
         let topic = TopicFacts { partitions: partitions.into(), ..Default::default() };
         let offset = |partition, committed, moved| OffsetFacts {
+            queue_lag: None,
             has_only_markers: false,
             topic: "orders".to_owned(),
             partition,

@@ -533,7 +533,7 @@ fn a_deletion_that_has_failed_can_be_run_again() {
 
 #[test]
 fn the_tail_grows_only_for_consumers_that_lag() {
-    let mut house = House::new(engine::log::LogConfig::default());
+    let mut house = House::new(LogConfig::default());
     house.log.set_tail_cap(16 << 20);
     let cached_mib = |house: &mut House, has_consumer: bool| {
         for _ in 0..40 {

@@ -199,7 +199,14 @@ mod tests {
             at("d", 1, 8),
         ];
         let (state, members, committed_at_ms) = (GroupState::Empty, 0, Some(7));
-        let progress = Progress { group: "g".into(), state, members, committed_at_ms, positions };
+        let progress = Progress {
+            group: "g".into(),
+            kind: crate::group::GroupType::Classic,
+            state,
+            members,
+            committed_at_ms,
+            positions,
+        };
         let lags = progress.lags(|position| {
             let written = position.unread(LOG).map(|offset| 1000 - offset);
             (*position.partition.topic != *"c").then(|| position.lag(LOG, written))

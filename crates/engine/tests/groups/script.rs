@@ -541,7 +541,7 @@ fn print_reply(reply: &Reply) -> String {
         Reply::Commit(done) => per_partition(&done.partitions),
         Reply::DeleteOffsets(Ok(done)) => per_partition(&done.partitions),
         Reply::DeleteOffsets(Err(refused)) | Reply::Reset(Err(refused)) => refused.to_string(),
-        Reply::ConsumerHeartbeat(_) | Reply::StreamsHeartbeat(_) => {
+        Reply::ConsumerHeartbeat(_) | Reply::StreamsHeartbeat(_) | Reply::Share => {
             unreachable!("scripts use the classic protocol")
         }
         Reply::Reset(Ok(reset)) => {
