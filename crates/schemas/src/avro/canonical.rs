@@ -1,0 +1,244 @@
+//! Rewrites an Avro document twice: as canonical text, and as the bare structure that the parser receives.
+//!
+//! The text has the layout of Java's `Schema.toString`, so that a file and a generated class get the same id. The
+//! structure omits aliases and defaults, because the parser's work on them is not bounded by their size.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use crate::Result;
+use crate::error::{bail, ensure};
+use crate::limits::{Elements, check_name};
+
+const PRIMITIVES: [&str; 8] =
+    ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
+const TYPE_KEYS: [&str; 10] = [
+    "type",
+    "name",
+    "namespace",
+    "doc",
+    "fields",
+    "symbols",
+    "items",
+    "values",
+    "size",
+    "logicalType",
+];
+const FIELD_KEYS: [&str; 5] = ["name", "type", "doc", "default", "order"];
+
+#[derive(Default)]
+pub(super) struct Canonicalizer {
+    /// The canonical text of the last document.
+    pub(super) text: String,
+    /// By `TYPE` or `TYPE FIELD`.
+    pub(super) aliases: BTreeMap<String, Vec<String>>,
+    pub(super) defaults: BTreeMap<String, String>,
+    /// Names from earlier documents, which a later one may define again.
+    imported: BTreeSet<String>,
+    defined: BTreeSet<String>,
+    elements: Elements,
+}
+
+impl Canonicalizer {
+    pub(super) fn document(&mut self, document: &Value) -> Result<Value> {
+        self.text.clear();
+        self.imported.append(&mut self.defined);
+        self.schema(document, "")
+    }
+
+    fn schema(&mut self, schema: &Value, namespace: &str) -> Result<Value> {
+        match schema {
+            Value::String(name) => self.reference(name, namespace),
+            Value::Array(branches) => self.list(branches, |this, it| this.schema(it, namespace)),
+            Value::Object(object) => match object.get("type") {
+                Some(Value::String(kind)) if object.len() > 1 => {
+                    self.object(object, kind, namespace)
+                }
+                Some(inner) => self.schema(inner, namespace),
+                None => bail!("a schema has no \"type\""),
+            },
+            other => bail!("{other} is not a type"),
+        }
+    }
+
+    fn reference(&mut self, name: &str, namespace: &str) -> Result<Value> {
+        if PRIMITIVES.contains(&name) {
+            self.write(name);
+            return Ok(name.into());
+        }
+        let mut candidates = [qualify(name, namespace), name.to_owned()].into_iter();
+        let Some(full) =
+            candidates.find(|it| self.defined.contains(it) || self.imported.contains(it))
+        else {
+            bail!("unknown type {name:?}");
+        };
+        let (space, short) = split(&full);
+        self.write(if space == namespace && !PRIMITIVES.contains(&short) {
+            short
+        } else if name.starts_with('.') {
+            name
+        } else {
+            &full
+        });
+        Ok(format!("{space}.{short}").into())
+    }
+
+    fn object(
+        &mut self,
+        object: &Map<String, Value>,
+        kind: &str,
+        enclosing: &str,
+    ) -> Result<Value> {
+        let is_record = matches!(kind, "record" | "error");
+        let is_named = is_record || matches!(kind, "enum" | "fixed");
+        let full = if is_named { self.define(object, enclosing)? } else { String::new() };
+        let (namespace, short) = if is_named { split(&full) } else { (enclosing, "") };
+        let mut structure = Map::new();
+        self.text.push('{');
+        for (key, value) in ordered(object, &TYPE_KEYS) {
+            if is_named && key == "namespace" {
+                continue;
+            }
+            self.key(key);
+            let kept = match (kind, key, value) {
+                (_, "type", _) if is_named || matches!(kind, "array" | "map") => {
+                    self.write(kind);
+                    if is_record { "record" } else { kind }.into()
+                }
+                (_, "type", _) => self.reference(kind, namespace)?,
+                (_, "name", _) if is_named => {
+                    self.write(short);
+                    if namespace != enclosing {
+                        self.key("namespace");
+                        self.write(namespace);
+                    }
+                    format!("{namespace}.{short}").into()
+                }
+                (_, "fields", Value::Array(fields)) if is_record => {
+                    self.list(fields, |this, it| this.field(it, &full))?
+                }
+                ("array", "items", _) | ("map", "values", _) => {
+                    self.elements.add(0)?;
+                    self.schema(value, namespace)?
+                }
+                ("enum", "symbols", Value::Array(symbols)) => {
+                    self.list(symbols, |this, it| Ok(this.copy(it).clone()))?
+                }
+                ("enum", "default", _) | ("fixed", "size", _) => self.copy(value).clone(),
+                _ => {
+                    self.copy(value);
+                    continue;
+                }
+            };
+            structure.insert(key.to_owned(), kept);
+        }
+        self.text.push('}');
+        Ok(structure.into())
+    }
+
+    fn define(&mut self, object: &Map<String, Value>, enclosing: &str) -> Result<String> {
+        let Some(Value::String(name)) = object.get("name") else { bail!("a type has no \"name\"") };
+        let full =
+            qualify(name, object.get("namespace").and_then(Value::as_str).unwrap_or(enclosing));
+        check_name(full.len())?;
+        ensure!(
+            !PRIMITIVES.contains(&&*full) && self.defined.insert(full.clone()),
+            "the type {full} is defined twice"
+        );
+        self.add_aliases(object, &full, split(&full).0)?;
+        Ok(full)
+    }
+
+    fn field(&mut self, field: &Value, record: &str) -> Result<Value> {
+        let (Value::Object(object), Value::String(name)) = (field, &field["name"]) else {
+            bail!("a field of {record} has no \"name\"");
+        };
+        let qualified = format!("{record} {name}");
+        check_name(qualified.len())?;
+        self.add_aliases(object, &qualified, "")?;
+        match object.get("default") {
+            Some(default) => self.defaults.insert(qualified, default.to_string()),
+            None => self.defaults.remove(&qualified),
+        };
+        let mut structure = Map::from_iter([("name".to_owned(), name.as_str().into())]);
+        self.text.push('{');
+        for (key, value) in ordered(object, &FIELD_KEYS) {
+            self.key(key);
+            if key == "type" {
+                let kind = self.schema(value, split(record).0).map_err(|error| error.at(name))?;
+                structure.insert(key.to_owned(), kind);
+            } else {
+                self.copy(value);
+            }
+        }
+        self.text.push('}');
+        Ok(structure.into())
+    }
+
+    fn add_aliases(&mut self, object: &Map<String, Value>, owner: &str, namespace: &str) -> Result {
+        for alias in object.get("aliases").and_then(Value::as_array).into_iter().flatten() {
+            let Value::String(alias) = alias else { bail!("an alias of {owner} is not a string") };
+            self.elements.add(alias.len())?;
+            self.aliases.entry(owner.to_owned()).or_default().push(qualify(alias, namespace));
+        }
+        Ok(())
+    }
+
+    fn list(
+        &mut self,
+        items: &[Value],
+        each: impl Fn(&mut Self, &Value) -> Result<Value>,
+    ) -> Result<Value> {
+        let mut structure = Vec::new();
+        self.text.push('[');
+        for item in items {
+            self.elements.add(0)?;
+            if !structure.is_empty() {
+                self.text.push(',');
+            }
+            structure.push(each(self, item)?);
+        }
+        self.text.push(']');
+        Ok(structure.into())
+    }
+
+    fn key(&mut self, key: &str) {
+        if !self.text.ends_with('{') {
+            self.text.push(',');
+        }
+        self.write(key);
+        self.text.push(':');
+    }
+
+    fn write(&mut self, string: &str) {
+        self.copy(&string.into());
+    }
+
+    fn copy<'a>(&mut self, value: &'a Value) -> &'a Value {
+        self.text += &value.to_string();
+        value
+    }
+}
+
+/// The members named in `first`, and then the others in alphabetical order.
+fn ordered<'a>(object: &'a Map<String, Value>, first: &[&str]) -> Vec<(&'a str, &'a Value)> {
+    let mut members: Vec<_> = object.iter().map(|(key, value)| (key.as_str(), value)).collect();
+    members.sort_by_key(|(key, _)| {
+        (first.iter().position(|it| it == key).unwrap_or(usize::MAX), *key)
+    });
+    members
+}
+
+fn qualify(name: &str, namespace: &str) -> String {
+    if name.contains('.') || namespace.is_empty() {
+        name.strip_prefix('.').unwrap_or(name).to_owned()
+    } else {
+        format!("{namespace}.{name}")
+    }
+}
+
+/// The namespace and the short name.
+pub(super) fn split(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}

@@ -1,0 +1,166 @@
+//! Avro: a schema as a flat table of types, built from what `apache-avro` has parsed.
+
+mod canonical;
+mod compatibility;
+mod convert;
+mod validate;
+
+use std::collections::BTreeMap;
+
+use apache_avro::Schema;
+use serde_json::{Value, json};
+
+use self::canonical::Canonicalizer;
+pub(crate) use self::compatibility::can_read;
+use crate::error::bail;
+use crate::limits::parse_json;
+use crate::{Dependency, Error, Result};
+
+/// Types refer to each other by their index in `types`.
+pub(crate) struct Plan {
+    types: Vec<Type>,
+    root: usize,
+}
+
+/// Logical types are represented by their underlying type, as in schema resolution.
+enum Type {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(usize),
+    Map(usize),
+    Union(Vec<usize>),
+    Record(Name, Vec<Field>),
+    Enum { name: Name, symbols: Vec<String>, has_default: bool },
+    Fixed(Name, usize),
+}
+
+struct Name {
+    full: String,
+    aliases: Vec<String>,
+}
+
+struct Field {
+    name: String,
+    kind: usize,
+    aliases: Vec<String>,
+    /// JSON text.
+    default: Option<String>,
+}
+
+impl Type {
+    /// The name that selects it in a union.
+    fn name(&self) -> &str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Bytes => "bytes",
+            Self::String => "string",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Record(name, _) | Self::Enum { name, .. } | Self::Fixed(name, _) => &name.full,
+        }
+    }
+}
+
+impl Plan {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.types.iter().map(|it| size_of::<(Type, Field)>() + it.name().len()).sum()
+    }
+}
+
+/// Returns the plan and the canonical text.
+pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Plan, String)> {
+    let mut canonicalizer = Canonicalizer::default();
+    // As fields of one record, all documents share their names and are parsed in order.
+    let mut fields = Vec::new();
+    for text in dependencies.iter().map(|(_, text)| *text).chain([text]) {
+        let structure = canonicalizer.document(&parse_json(text.as_bytes())?)?;
+        fields.push(json!({"name": format!("f{}", fields.len()), "type": structure}));
+    }
+    let mut all = json!({"type": "record", "name": "__documents"});
+    all["fields"] = Value::Array(fields);
+    let Schema::Record(all) = Schema::parse(all).map_err(Error::new)? else {
+        unreachable!("it is a record")
+    };
+    let mut builder = Builder { types: Vec::new(), named: BTreeMap::new(), source: &canonicalizer };
+    let mut root = 0;
+    for document in &all.fields {
+        root = builder.add(&document.schema)?;
+    }
+    builder.types.shrink_to_fit();
+    Ok((Plan { types: builder.types, root }, canonicalizer.text))
+}
+
+struct Builder<'a> {
+    types: Vec<Type>,
+    named: BTreeMap<String, usize>,
+    source: &'a Canonicalizer,
+}
+
+impl Builder<'_> {
+    fn add(&mut self, schema: &Schema) -> Result<usize> {
+        if let Schema::Ref { name } = schema {
+            let Some(index) = self.named.get(&name.fullname(None)) else {
+                bail!("unknown type {name}")
+            };
+            return Ok(*index);
+        }
+        let index = self.types.len();
+        self.types.push(Type::Null);
+        self.types[index] = match schema {
+            Schema::Null => Type::Null,
+            Schema::Boolean => Type::Boolean,
+            Schema::Int => Type::Int,
+            Schema::Long => Type::Long,
+            Schema::Float => Type::Float,
+            Schema::Double => Type::Double,
+            Schema::Bytes => Type::Bytes,
+            Schema::String => Type::String,
+            Schema::Array(array) => Type::Array(self.add(&array.items)?),
+            Schema::Map(map) => Type::Map(self.add(&map.types)?),
+            Schema::Union(union) => {
+                Type::Union(union.variants().iter().map(|it| self.add(it)).collect::<Result<_>>()?)
+            }
+            Schema::Fixed(fixed) => {
+                Type::Fixed(self.define(fixed.name.fullname(None), index), fixed.size)
+            }
+            Schema::Enum(it) => Type::Enum {
+                name: self.define(it.name.fullname(None), index),
+                symbols: it.symbols.clone(),
+                has_default: it.default.is_some(),
+            },
+            Schema::Record(record) => {
+                let name = self.define(record.name.fullname(None), index);
+                let mut fields = Vec::with_capacity(record.fields.len());
+                for field in &record.fields {
+                    let key = format!("{} {}", name.full, field.name);
+                    fields.push(Field {
+                        name: field.name.clone(),
+                        kind: self.add(&field.schema)?,
+                        aliases: self.source.aliases.get(&key).cloned().unwrap_or_default(),
+                        default: self.source.defaults.get(&key).cloned(),
+                    });
+                }
+                Type::Record(name, fields)
+            }
+            _ => unreachable!("the structure has no logical types"),
+        };
+        Ok(index)
+    }
+
+    fn define(&mut self, full: String, index: usize) -> Name {
+        self.named.insert(full.clone(), index);
+        Name { aliases: self.source.aliases.get(&full).cloned().unwrap_or_default(), full }
+    }
+}

@@ -1,0 +1,385 @@
+//! Decides whether a reader's JSON Schema accepts every document that the writer's does.
+//!
+//! The writer is split into cases by its alternatives, types and enumerated values, and each case must be accepted.
+//! What cannot be shown to be accepted is incompatible. There are two exceptions: the branches of a `oneOf` are
+//! assumed not to overlap, and a property with a default may become required.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regex_lite::Regex;
+use serde_json::Value;
+
+use super::constraints::{Case, TYPES, allows_type, allows_value, stricter_unless, type_of};
+use super::graph::{Graph, Node};
+use crate::error::{bail, ensure};
+use crate::{Budget, Error, Result};
+
+/// Bounds the recursion, which follows references.
+const STEPS_DEEP_MAX: usize = 256;
+
+pub(super) fn can_read(reader: &Graph, writer: &Graph, budget: &mut Budget) -> Result {
+    let (reader, writer) = (&reader.nodes[..], &writer.nodes[..]);
+    Comparison {
+        reader,
+        writer,
+        budget,
+        open: BTreeSet::new(),
+        patterns: BTreeMap::new(),
+        depth: 0,
+    }
+    .check(&[0], 0)
+}
+
+struct Comparison<'a> {
+    reader: &'a [Node],
+    writer: &'a [Node],
+    budget: &'a mut Budget,
+    /// Comparisons in progress. A recursive schema may assume that they succeed.
+    open: BTreeSet<(Vec<usize>, usize)>,
+    patterns: BTreeMap<&'a str, Regex>,
+    depth: usize,
+}
+
+impl<'a> Comparison<'a> {
+    /// Checks that `read` accepts the values that match all of `written`.
+    fn check(&mut self, written: &[usize], read: usize) -> Result {
+        let key = (written.to_vec(), read);
+        if self.has_equal(written, read)? || !self.open.insert(key.clone()) {
+            return Ok(());
+        }
+        let result = self.check_alternatives(written, read);
+        self.open.remove(&key);
+        result
+    }
+
+    fn check_alternatives(&mut self, written: &[usize], read: usize) -> Result {
+        let writer = self.writer;
+        let mut alternatives = vec![(BTreeSet::new(), written.to_vec(), Vec::new())];
+        while let Some((mut all, mut pending, mut choices)) = alternatives.pop() {
+            while let Some(index) = pending.pop() {
+                self.budget.spend(1)?;
+                if all.insert(index) {
+                    pending.extend(writer[index].all("allOf"));
+                    choices.extend(
+                        ["anyOf", "oneOf"].iter().filter_map(|it| writer[index].children.get(it)),
+                    );
+                }
+            }
+            let Some(branches) = choices.pop() else {
+                self.check_cases(&Vec::from_iter(all), read)?;
+                continue;
+            };
+            self.budget.spend(branches.len() * (all.len() + choices.len()))?;
+            alternatives.extend(
+                branches.iter().map(|(_, branch)| (all.clone(), vec![*branch], choices.clone())),
+            );
+        }
+        Ok(())
+    }
+
+    fn check_cases(&mut self, indexes: &[usize], read: usize) -> Result {
+        let nodes = &indexes.iter().map(|it| &self.writer[*it]).collect::<Vec<_>>();
+        let constants = [Value::Null, true.into(), false.into()];
+        let listed = nodes.iter().find_map(|it| it.get("enum").as_array());
+        let values =
+            listed.map_or(&constants[..], Vec::as_slice).iter().map(|it| (type_of(it), Some(it)));
+        let unlisted = TYPES[2..].iter().filter(|_| listed.is_none()).map(|kind| (*kind, None));
+        for (kind, value) in values.chain(unlisted) {
+            self.budget.spend(nodes.iter().map(|it| weight(it)).sum())?;
+            if nodes.iter().all(|node| {
+                allows_type(node, kind) && value.is_none_or(|it| allows_value(node, it))
+            }) {
+                self.accepts(&Case { indexes, nodes, kind, value }, read)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn accepts(&mut self, case: &Case<'_>, read: usize) -> Result {
+        ensure!(
+            self.depth < STEPS_DEEP_MAX,
+            "the change is more than {STEPS_DEEP_MAX} subschemas deep"
+        );
+        self.budget.spend(4 + weight(&self.reader[read]))?;
+        if self.has_equal(case.indexes, read)? {
+            return Ok(());
+        }
+        self.depth += 1;
+        let result = self.check_keywords(case, &self.reader[read]);
+        self.depth -= 1;
+        result
+    }
+
+    fn check_keywords(&mut self, case: &Case<'_>, reader: &'a Node) -> Result {
+        ensure!(!is_false(reader), "the writer allows it, and the reader does not");
+        case.check(reader)?;
+        match (case.kind, case.value, reader.get("pattern")) {
+            (_, Some(Value::String(text)), Value::String(pattern))
+                if self.matches(pattern, text)? => {}
+            ("string", ..) => case.check_equal(reader, "pattern")?,
+            ("array", ..) => self.check_items(case, reader)?,
+            ("object", ..) => {
+                self.check_required(case, reader)?;
+                self.check_properties(case, reader)?;
+            }
+            _ => {}
+        }
+        reader.all("allOf").try_for_each(|it| self.accepts(case, it))?;
+        self.check_branches(case, reader, "anyOf")?;
+        self.check_branches(case, reader, "oneOf")?;
+        let overlaps = |it: &Node| {
+            allows_type(it, case.kind) && case.value.is_none_or(|value| allows_value(it, value))
+        };
+        if reader.all("not").any(|it| overlaps(&self.reader[it])) {
+            self.check_unchanged(case, reader, &["not"])?;
+        }
+        self.check_unchanged(case, reader, &["if", "then", "else"])
+    }
+
+    fn check_branches(&mut self, case: &Case<'_>, reader: &Node, keyword: &str) -> Result {
+        let mut result = stricter_unless(reader.named(keyword).is_empty(), keyword);
+        for branch in reader.all(keyword) {
+            self.budget.spend(1)?;
+            if result.is_err() && allows_type(&self.reader[branch], case.kind) {
+                result = self.accepts(case, branch);
+            }
+        }
+        result
+    }
+
+    fn check_items(&mut self, case: &Case<'_>, reader: &Node) -> Result {
+        let prefix = case
+            .nodes
+            .iter()
+            .chain([&reader])
+            .map(|it| it.named("prefixItems").len())
+            .max()
+            .unwrap_or(0);
+        self.budget.spend(prefix * case.nodes.len())?;
+        for index in (0..=prefix).take_while(|index| (*index as f64) < case.most("maxItems")) {
+            if let Some(read) = reader.item(index).or(reader.all("unevaluatedItems").next()) {
+                let written: Vec<_> = case
+                    .nodes
+                    .iter()
+                    .filter_map(|it| it.item(index).or(unevaluated(it, "unevaluatedItems")))
+                    .collect();
+                self.check(&written, read).map_err(|error| {
+                    if index < prefix { error.at_index(index) } else { error.at("[]") }
+                })?;
+            }
+        }
+        self.check_unchanged(case, reader, &["contains", "minContains", "maxContains"])
+    }
+
+    fn check_required(&mut self, case: &Case<'_>, reader: &Node) -> Result {
+        self.budget.spend(case.nodes.iter().chain([&reader]).map(|it| it.bytes / 8).sum())?;
+        let present: BTreeSet<_> =
+            case.nodes.iter().flat_map(|it| strings(it.get("required"))).collect();
+        for name in strings(reader.get("required")).filter(|name| !present.contains(name)) {
+            if !reader.property(name).is_some_and(|it| self.reader[it].has_default) {
+                return Err(
+                    Error::new("only the reader requires it, and it has no default").at(name)
+                );
+            }
+        }
+        for (name, wanted) in reader.get("dependentRequired").as_object().into_iter().flatten() {
+            self.budget.spend(case.nodes.len())?;
+            let implied: BTreeSet<_> = case
+                .nodes
+                .iter()
+                .flat_map(|it| strings(&it.get("dependentRequired")[name]))
+                .collect();
+            let is_implied = strings(wanted).all(|it| present.contains(it) || implied.contains(it));
+            stricter_unless(is_implied, "dependency").map_err(|error| error.at(name))?;
+        }
+        self.check_unchanged(case, reader, &["dependentSchemas"])?;
+        self.check_unchanged(case, reader, &["propertyNames"])
+    }
+
+    fn check_properties(&mut self, case: &Case<'_>, reader: &'a Node) -> Result {
+        let writers: Vec<&'a Node> = case.indexes.iter().map(|it| &self.writer[*it]).collect();
+        let declared = |keyword| -> BTreeSet<&'a str> {
+            writers
+                .iter()
+                .chain([&reader])
+                .flat_map(|it| it.named(keyword))
+                .map(|(name, _)| name.as_str())
+                .collect()
+        };
+        for name in declared("properties") {
+            let mut written = Vec::new();
+            for node in &writers {
+                written.extend(self.subschemas(node, name, false)?);
+            }
+            for read in self.subschemas(reader, name, true)? {
+                self.check(&written, read).map_err(|error| {
+                    if written.is_empty() { open_content() } else { error }.at(name)
+                })?;
+            }
+        }
+        // The remaining names match one of the patterns, or none.
+        for pattern in declared("patternProperties").into_iter().map(Some).chain([None]) {
+            self.budget.spend(writers.len())?;
+            let own = |node: &Node| {
+                node.named("patternProperties")
+                    .iter()
+                    .find(|(it, _)| Some(it.as_str()) == pattern)
+                    .map(|it| it.1)
+            };
+            let Some(read) =
+                own(reader).or(additional(reader)).or(reader.all("unevaluatedProperties").next())
+            else {
+                continue;
+            };
+            let mut written = Vec::new();
+            for node in &writers {
+                written.extend(
+                    own(node)
+                        .or(additional(node))
+                        .or(self.unevaluated_property(node, None, false)?),
+                );
+                if own(reader).is_some() && own(node).is_none() {
+                    // A name may match both this pattern and one of the writer's.
+                    node.all("patternProperties")
+                        .try_for_each(|it| self.check(&[it], read))
+                        .map_err(|error| error.at("*"))?;
+                }
+            }
+            self.check(&written, read).map_err(|error| error.at(pattern.unwrap_or("*")))?;
+        }
+        Ok(())
+    }
+
+    /// The subschemas of `node` that apply to a property.
+    fn subschemas(&mut self, node: &'a Node, name: &str, is_reader: bool) -> Result<Vec<usize>> {
+        self.budget.spend(1)?;
+        let mut found = Vec::from_iter(node.property(name));
+        for (pattern, child) in node.named("patternProperties") {
+            found.extend(self.matches(pattern, name)?.then_some(*child));
+        }
+        if found.is_empty() {
+            found.extend(additional(node).or(self.unevaluated_property(
+                node,
+                Some(name),
+                is_reader,
+            )?));
+        }
+        Ok(found)
+    }
+
+    /// `unevaluatedProperties`, if it may apply to a reader's property, or must apply to a writer's.
+    fn unevaluated_property(
+        &mut self,
+        node: &Node,
+        name: Option<&str>,
+        is_reader: bool,
+    ) -> Result<Option<usize>> {
+        let Some(child) = node.all("unevaluatedProperties").next() else { return Ok(None) };
+        let nodes = if is_reader { self.reader } else { self.writer };
+        let parts = |it: &Node| -> Vec<usize> {
+            if is_reader { it.all("allOf").collect() } else { it.in_place().collect() }
+        };
+        let mut pending = parts(node);
+        while let Some(part) = pending.pop().map(|it| &nodes[it]) {
+            self.budget.spend(1)?;
+            let may_evaluate = part.children.keys().any(|it| it.ends_with("Properties"));
+            if name.is_some_and(|name| part.property(name).is_some())
+                || (may_evaluate && !is_reader)
+            {
+                return Ok(None);
+            }
+            pending.extend(parts(part));
+        }
+        Ok(Some(child))
+    }
+
+    fn matches(&mut self, pattern: &'a str, text: &str) -> Result<bool> {
+        self.budget.spend(1 + text.len())?;
+        if !self.patterns.contains_key(pattern) {
+            let Ok(regex) = Regex::new(pattern) else {
+                bail!("the pattern {pattern:?} cannot be compared")
+            };
+            self.patterns.insert(pattern, regex);
+        }
+        Ok(self.patterns[pattern].is_match(text))
+    }
+
+    /// If the reader has the first of `keywords`, the writer must agree on all of them.
+    fn check_unchanged(&mut self, case: &Case<'_>, reader: &Node, keywords: &[&str]) -> Result {
+        if reader.named(keywords[0]).is_empty() {
+            return Ok(());
+        }
+        for writer in case.nodes {
+            let mut pairs = Vec::new();
+            if keywords.iter().all(|it| {
+                writer.get(it) == reader.get(it) && pair_up(writer, reader, it, &mut pairs)
+            }) && self.are_equal(pairs)?
+            {
+                return Ok(());
+            }
+        }
+        bail!("the reader adds or changes the keyword {}", keywords[0])
+    }
+
+    fn has_equal(&mut self, written: &[usize], read: usize) -> Result<bool> {
+        for index in written {
+            if self.are_equal(vec![(*index, read)])? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn are_equal(&mut self, mut pairs: Vec<(usize, usize)>) -> Result<bool> {
+        let mut seen = BTreeSet::new();
+        while let Some(pair) = pairs.pop() {
+            let (writer, reader, before) =
+                (&self.writer[pair.0], &self.reader[pair.1], pairs.len());
+            let is_equal = !seen.insert(pair)
+                || (writer.assertions == reader.assertions
+                    && writer.children.len() == reader.children.len()
+                    && writer.children.keys().all(|it| pair_up(writer, reader, it, &mut pairs)));
+            self.budget.spend(weight(writer) + pairs.len() - before)?;
+            if !is_equal {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Adds the corresponding subschemas of a keyword to `pairs`. Returns whether their names are the same.
+fn pair_up(writer: &Node, reader: &Node, keyword: &str, pairs: &mut Vec<(usize, usize)>) -> bool {
+    pairs.extend(writer.all(keyword).zip(reader.all(keyword)));
+    writer.named(keyword).iter().map(|it| &it.0).eq(reader.named(keyword).iter().map(|it| &it.0))
+}
+
+fn open_content() -> Error {
+    Error::new(
+        "the writer allows any value here, because it does not declare the property and does not \
+         set \"additionalProperties\": false",
+    )
+}
+
+fn additional(node: &Node) -> Option<usize> {
+    node.all("additionalProperties").next()
+}
+
+/// The subschema of `keyword`, if no other part of the node can evaluate an item.
+fn unevaluated(node: &Node, keyword: &str) -> Option<usize> {
+    node.all(keyword)
+        .next()
+        .filter(|_| node.in_place().chain(node.all("contains")).next().is_none())
+}
+
+fn is_false(node: &Node) -> bool {
+    node.get("type").as_array().is_some_and(Vec::is_empty)
+}
+
+fn weight(node: &Node) -> usize {
+    1 + node.bytes / 512
+}
+
+fn strings(list: &Value) -> impl Iterator<Item = &str> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_str)
+}

@@ -1,0 +1,151 @@
+//! JSON Schema: validation with `jsonschema`, without access to files or the network.
+
+mod compatibility;
+mod constraints;
+mod cost;
+mod graph;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::{Draft, PatternCache, PatternOptions, Registry, Retrieve, Uri, ValidationError};
+use serde_json::Value;
+
+use self::graph::Graph;
+use crate::error::{bail, ensure};
+use crate::limits::{
+    RESOLVED_BYTES_MAX, check_name, invalid_json, mark_strings, measure_json, parse_json,
+};
+use crate::{Budget, Dependency, Error, Result};
+
+/// The URI of a schema without an `$id`.
+const BASE: &str = "schema://registry/";
+const PATTERNS_MAX: usize = 100;
+const COMPILED_PATTERN_BYTES_MAX: usize = 512 << 10;
+
+pub(crate) struct Plan {
+    graph: Graph,
+    validator: jsonschema::Validator,
+}
+
+impl Plan {
+    pub(crate) fn new(document: &Value, dependencies: &[Dependency<'_>]) -> Result<Self> {
+        let draft = Draft::Draft7.detect(document);
+        ensure!(
+            draft != Draft::Unknown,
+            "unknown $schema; drafts 4, 6, 7, 2019-09 and 2020-12 are supported"
+        );
+        check_paths(document, 0)?;
+        let sources =
+            dependencies.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned()));
+        let references = References { sources: sources.collect(), loaded: AtomicUsize::new(0) };
+        let registry = Registry::new().draft(draft).retriever(references).add(BASE, document);
+        let registry =
+            registry.and_then(jsonschema::RegistryBuilder::prepare).map_err(Error::new)?;
+        let graph = Graph::new(&registry, draft)?;
+        ensure!(graph.patterns() <= PATTERNS_MAX, "more than {PATTERNS_MAX} different patterns");
+        let patterns = PatternOptions::regex()
+            .size_limit(COMPILED_PATTERN_BYTES_MAX)
+            .dfa_size_limit(COMPILED_PATTERN_BYTES_MAX);
+        let options = jsonschema::options()
+            .offline()
+            .with_draft(draft)
+            .with_base_uri(BASE)
+            .with_registry(&registry)
+            .with_pattern_options(patterns)
+            .with_pattern_cache(PatternCache::new())
+            .without_content_media_type_support("application/json")
+            .should_validate_formats(false);
+        let validator =
+            options.build(document).map_err(|error| locate(&error, Error::new(&error)))?;
+        Ok(Self { graph, validator })
+    }
+
+    pub(crate) fn validate(&self, data: &[u8], budget: &mut Budget) -> Result {
+        budget.spend(measure_json(data)? * cost::STEPS_PER_VALUE)?;
+        let value = serde_json::from_slice(data).map_err(invalid_json)?;
+        cost::charge(&self.graph, &value, budget)?;
+        if self.validator.is_valid(&value) {
+            return Ok(());
+        }
+        if cost::can_explain(&self.graph, &value, budget)
+            && let Err(error) = self.validator.validate(&value)
+        {
+            // Values are masked, because the message may be logged.
+            let reason = match error.kind() {
+                ValidationErrorKind::Required { property: Value::String(name) } => {
+                    Error::new("the required field is missing").at(name)
+                }
+                _ => Error::new(error.masked()),
+            };
+            return Err(locate(&error, reason));
+        }
+        bail!("the document does not match the schema, and is too complex to locate the field")
+    }
+
+    pub(crate) fn can_read(&self, writer: &Self, budget: &mut Budget) -> Result {
+        compatibility::can_read(&self.graph, &writer.graph, budget)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        (self.graph.nodes.len() << 11) + (self.graph.patterns() << 16)
+    }
+}
+
+fn locate(error: &ValidationError<'_>, reason: Error) -> Error {
+    let steps = error.instance_path().as_str().rsplit('/').filter(|step| !step.is_empty());
+    steps.fold(reason, |reason, step| match step.parse() {
+        Ok(index) => reason.at_index(index),
+        Err(_) => reason.at(&step.replace("~1", "/").replace("~0", "~")),
+    })
+}
+
+/// The library stores a path and a URI for each subschema, so their lengths multiply.
+fn check_paths(value: &Value, bytes: usize) -> Result {
+    check_name(bytes)?;
+    let id =
+        ["$id", "id"].iter().filter_map(|key| value[key].as_str()).map(str::len).sum::<usize>();
+    match value {
+        Value::Object(members) => {
+            members.iter().try_for_each(|(key, it)| check_paths(it, bytes + id + key.len()))
+        }
+        Value::Array(items) => items.iter().try_for_each(|it| check_paths(it, bytes)),
+        _ => Ok(()),
+    }
+}
+
+/// Removes the whitespace from valid JSON and keeps the order of members.
+pub(crate) fn minify(text: &[u8]) -> String {
+    let kept =
+        mark_strings(text).filter(|(byte, is_quoted)| *is_quoted || !byte.is_ascii_whitespace());
+    String::from_utf8_lossy(&kept.map(|(byte, _)| byte).collect::<Vec<_>>()).into_owned()
+}
+
+/// Resolves a URI to the reference whose name it ends with.
+struct References {
+    sources: Vec<(String, String)>,
+    /// Many URIs can resolve to one reference, and each loads a copy.
+    loaded: AtomicUsize,
+}
+
+impl Retrieve for References {
+    fn retrieve(
+        &self,
+        uri: &Uri<String>,
+    ) -> std::result::Result<Value, Box<dyn std::error::Error + Send + Sync>> {
+        check_name(uri.as_str().len())?;
+        let matching = self.sources.iter().filter(|(name, _)| {
+            let name = name.split('#').next().unwrap_or_default().trim_start_matches(['.', '/']);
+            uri.as_str()
+                .strip_suffix(name)
+                .is_some_and(|rest| rest.is_empty() || rest.ends_with('/'))
+        });
+        let (_, text) = matching
+            .max_by_key(|(name, _)| name.len())
+            .ok_or("it is not a declared reference, and files and URLs are never read")?;
+        if self.loaded.fetch_add(text.len(), Ordering::Relaxed) > RESOLVED_BYTES_MAX {
+            return Err(format!("the references are larger than {RESOLVED_BYTES_MAX} bytes").into());
+        }
+        Ok(parse_json(text.as_bytes())?)
+    }
+}

@@ -1,0 +1,113 @@
+//! The limits on schemas and payloads. `docs/schemas.md` lists them.
+
+use serde_json::Value;
+
+use crate::error::ensure;
+use crate::{Error, Result};
+
+/// The text of one schema.
+pub const SCHEMA_BYTES_MAX: usize = 512 << 10;
+/// The text of a schema and all that it references.
+pub const RESOLVED_BYTES_MAX: usize = 1 << 20;
+/// Direct and indirect references of a schema.
+pub const REFERENCES_MAX: usize = 100;
+/// Types, fields, symbols and subschemas of a schema and all that it references.
+pub const ELEMENTS_MAX: usize = 10_000;
+/// A qualified name or path within a schema.
+pub const NAME_BYTES_MAX: usize = 1024;
+/// Levels of nesting in a schema or a payload.
+pub const DEPTH_MAX: usize = 64;
+/// Values in a document that is parsed into memory.
+pub const VALUES_MAX: usize = 100_000;
+/// A decompressed batch, or a record after conversion from or to JSON.
+pub const DECODED_BYTES_MAX: usize = 32 << 20;
+
+/// The remaining steps of an operation. A step is about the work of checking one binary field.
+#[derive(Debug)]
+pub struct Budget(usize);
+
+impl Budget {
+    /// Allows `steps` steps.
+    pub fn new(steps: usize) -> Self {
+        Self(steps)
+    }
+
+    /// The budget for one record batch.
+    pub fn for_batch() -> Self {
+        Self(50_000_000)
+    }
+
+    pub(crate) fn remaining(&self) -> usize {
+        self.0
+    }
+
+    /// Takes `steps` from the budget.
+    ///
+    /// # Errors
+    /// When none are left.
+    #[inline]
+    pub fn spend(&mut self, steps: usize) -> Result {
+        self.0 = self.0.saturating_sub(steps);
+        ensure!(self.0 > 0, "too complex: the limit on processing steps is reached");
+        Ok(())
+    }
+}
+
+/// The next level of nesting.
+#[inline]
+pub(crate) fn deeper(depth: usize) -> Result<usize> {
+    ensure!(depth < DEPTH_MAX, "nested more than {DEPTH_MAX} levels deep");
+    Ok(depth + 1)
+}
+
+/// Counts the elements of a schema.
+#[derive(Default)]
+pub(crate) struct Elements(usize);
+
+impl Elements {
+    /// Adds one whose qualified name has `name_bytes` bytes.
+    pub(crate) fn add(&mut self, name_bytes: usize) -> Result {
+        self.0 += 1;
+        ensure!(self.0 <= ELEMENTS_MAX, "more than {ELEMENTS_MAX} types, fields and symbols");
+        check_name(name_bytes)
+    }
+}
+
+pub(crate) fn check_name(bytes: usize) -> Result {
+    ensure!(bytes <= NAME_BYTES_MAX, "a qualified name is longer than {NAME_BYTES_MAX} bytes");
+    Ok(())
+}
+
+/// The bytes of JSON text, each with whether it is inside a string.
+pub(crate) fn mark_strings(text: &[u8]) -> impl Iterator<Item = (u8, bool)> {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    text.iter().map(move |&byte| {
+        is_quoted ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        (byte, is_quoted)
+    })
+}
+
+/// Checks the depth of JSON text and returns about how many values it has.
+pub(crate) fn measure_json(text: &[u8]) -> Result<usize> {
+    let (mut depth, mut values) = (0, 1);
+    for byte in mark_strings(text) {
+        match byte {
+            (b'{' | b'[', false) => (depth, values) = (deeper(depth)?, values + 1),
+            (b'}' | b']', false) => depth = depth.saturating_sub(1),
+            (b',', false) => values += 1,
+            _ => {}
+        }
+    }
+    ensure!(values <= VALUES_MAX, "more than {VALUES_MAX} JSON values");
+    Ok(values)
+}
+
+pub(crate) fn parse_json(text: &[u8]) -> Result<Value> {
+    measure_json(text)?;
+    serde_json::from_slice(text).map_err(invalid_json)
+}
+
+pub(crate) fn invalid_json(error: impl std::fmt::Display) -> Error {
+    Error::new(format_args!("invalid JSON: {error}"))
+}

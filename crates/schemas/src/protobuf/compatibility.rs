@@ -1,0 +1,122 @@
+//! Wire compatibility of two Protobuf files. Messages are matched by name, and fields by number.
+
+use std::collections::BTreeSet;
+
+use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+
+use super::print::type_name;
+use crate::error::{bail, ensure};
+use crate::{Error, Result};
+
+pub(crate) fn can_read(reader: &FileDescriptor, writer: &FileDescriptor) -> Result {
+    let (read, written) = (reader.package_name(), writer.package_name());
+    ensure!(read == written, "the package {written:?} differs from {read:?}");
+    // Any message of the file can be a record. Imported messages matter only where a field uses them.
+    let own = writer
+        .parent_pool()
+        .all_messages()
+        .filter(|it| it.parent_file() == *writer && !it.is_map_entry());
+    let (mut pending, mut seen) = (own.collect::<Vec<_>>(), BTreeSet::new());
+    while let Some(written) = pending.pop() {
+        let name = written.full_name();
+        if seen.insert(name.to_owned()) {
+            let Some(read) = reader.parent_pool().get_message_by_name(name) else {
+                bail!("the reader lacks the message {name}")
+            };
+            message(&read, &written, &mut pending).map_err(|error| error.at(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn message(
+    reader: &MessageDescriptor,
+    writer: &MessageDescriptor,
+    pending: &mut Vec<MessageDescriptor>,
+) -> Result {
+    for (one, other) in [(reader, writer), (writer, reader)] {
+        let is_unmatched =
+            |it: &FieldDescriptor| other.get_field(it.number()).is_none_or(|it| !it.is_required());
+        if let Some(field) = one.fields().find(|it| it.is_required() && is_unmatched(it)) {
+            return Err(Error::new("it is required in only one of the schemas").at(field.name()));
+        }
+    }
+    let oneofs: BTreeSet<_> = reader.oneofs().map(|it| it.name().to_owned()).collect();
+    for written in writer.fields() {
+        match reader.get_field(written.number()) {
+            Some(read) => field(&read, &written, pending),
+            None if oneof_of(&written).is_some_and(|it| oneofs.contains(it.name())) => {
+                Err(Error::new("the reader's oneof lacks it"))
+            }
+            None => Ok(()),
+        }
+        .map_err(|error| error.at(written.name()))?;
+    }
+    for oneof in reader.oneofs() {
+        let mut written = oneof.fields().filter_map(|it| writer.get_field(it.number()));
+        if let Some(first) = written.next()
+            && let Some(other) =
+                written.find(|it| oneof_of(it).is_none() || oneof_of(it) != oneof_of(&first))
+        {
+            let reason = format!(
+                "the writer can set it together with {}, but the reader has both in a oneof",
+                first.name()
+            );
+            return Err(Error::new(reason).at(other.name()));
+        }
+    }
+    Ok(())
+}
+
+fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
+    field.containing_oneof().filter(|it| !it.is_synthetic())
+}
+
+fn field(
+    reader: &FieldDescriptor,
+    writer: &FieldDescriptor,
+    pending: &mut Vec<MessageDescriptor>,
+) -> Result {
+    let (read, written) = (reader.kind(), writer.kind());
+    ensure!(reader.is_group() == writer.is_group(), "it is a group in only one of the schemas");
+    if let (Kind::Message(read), Kind::Message(written)) = (&read, &written)
+        && reader.is_map()
+        && writer.is_map()
+    {
+        return read
+            .fields()
+            .zip(written.fields())
+            .try_for_each(|(read, written)| kind(&read.kind(), &written.kind(), pending));
+    }
+    kind(&read, &written, pending)?;
+    // Repeated numbers may be packed, which is another encoding.
+    let is_delimited = matches!(read, Kind::String | Kind::Bytes | Kind::Message(_));
+    ensure!(
+        is_delimited || reader.is_list() == writer.is_list(),
+        "it is repeated in only one of the schemas"
+    );
+    Ok(())
+}
+
+fn kind(read: &Kind, written: &Kind, pending: &mut Vec<MessageDescriptor>) -> Result {
+    ensure!(
+        encoding(read) == encoding(written),
+        "{} cannot be read as {}",
+        type_name(written),
+        type_name(read)
+    );
+    pending.extend(written.as_message().cloned());
+    Ok(())
+}
+
+/// Equal for types that can be read as each other.
+fn encoding(kind: &Kind) -> String {
+    type_name(match kind {
+        Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => &Kind::Int64,
+        Kind::Sint32 => &Kind::Sint64,
+        Kind::Sfixed32 => &Kind::Fixed32,
+        Kind::Sfixed64 => &Kind::Fixed64,
+        Kind::String => &Kind::Bytes,
+        other => other,
+    })
+}

@@ -1,0 +1,100 @@
+//! Converts between Protobuf's JSON mapping and its wire format.
+
+use std::io;
+
+use prost_reflect::prost::Message;
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use serde_json::{Value, json};
+
+use super::Plan;
+use crate::error::bail;
+use crate::framing::Payload;
+use crate::input::write_zigzag;
+use crate::limits::{DECODED_BYTES_MAX, deeper};
+use crate::{Budget, Error, Result};
+
+/// Writes the message indexes and the message.
+pub(crate) fn encode(
+    file: &FileDescriptor,
+    name: Option<&str>,
+    value: &Value,
+    out: &mut Vec<u8>,
+) -> Result {
+    let find = |name: &str| {
+        file.parent_pool().get_message_by_name(name).filter(|it| it.parent_file() == *file)
+    };
+    let message = match name {
+        Some(name) => find(name).or_else(|| find(&format!("{}.{name}", file.package_name()))),
+        None => file.messages().next(),
+    };
+    let Some(message) = message else {
+        bail!("the schema has no message {}", name.unwrap_or("types"))
+    };
+    // A path alternates between descriptor field numbers and positions.
+    let indexes: Vec<_> = message.path().iter().skip(1).step_by(2).copied().collect();
+    let indexes = if indexes == [0] { &[] } else { &indexes[..] };
+    write_zigzag(out, indexes.len() as i64);
+    indexes.iter().for_each(|index| write_zigzag(out, (*index).into()));
+    let parsed = DynamicMessage::deserialize(message.clone(), value)
+        .map_err(|error| locate(&message, value, Error::new(error)))?;
+    parsed.encode(out).map_err(Error::new)
+}
+
+/// Adds the path that the library omits, by finding the member that fails on its own.
+fn locate(message: &MessageDescriptor, value: &Value, error: Error) -> Error {
+    let mut members = value.as_object().into_iter().flatten();
+    let failed = members.find(|(key, value)| {
+        DynamicMessage::deserialize(message.clone(), &json!({*key: value})).is_err()
+    });
+    let Some((key, value)) = failed else { return error };
+    let field = message.get_field_by_name(key).or_else(|| message.get_field_by_json_name(key));
+    match field.filter(|it| !it.is_map()).and_then(|it| it.kind().as_message().cloned()) {
+        Some(nested) => locate(&nested, value, error).at(key),
+        None => error.at(key),
+    }
+}
+
+pub(crate) fn decode(
+    file: &FileDescriptor,
+    plan: &Plan,
+    payload: Payload<'_>,
+    budget: &mut Budget,
+) -> Result<String> {
+    let (name, data) = plan.validate(payload, budget)?;
+    let message =
+        file.parent_pool().get_message_by_name(name).expect("the plan was built from this pool");
+    let mut serializer = serde_json::Serializer::new(Output::default());
+    let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
+    let decoded = DynamicMessage::decode(message, data).map_err(Error::new)?;
+    decoded.serialize_with_options(&mut serializer, &options).map_err(Error::new)?;
+    String::from_utf8(serializer.into_inner().bytes).map_err(Error::new)
+}
+
+/// Bounds the size and depth of the JSON. Validation does not, because it does not look inside an `Any`.
+#[derive(Default)]
+struct Output {
+    bytes: Vec<u8>,
+    depth: usize,
+    is_quoted: bool,
+}
+
+impl io::Write for Output {
+    fn write(&mut self, token: &[u8]) -> io::Result<usize> {
+        match token {
+            b"\"" => self.is_quoted = !self.is_quoted,
+            b"{" if !self.is_quoted => self.depth = deeper(self.depth).map_err(io::Error::other)?,
+            b"}" if !self.is_quoted => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+        if self.bytes.len() > DECODED_BYTES_MAX {
+            return Err(io::Error::other(format!(
+                "the JSON is larger than {DECODED_BYTES_MAX} bytes"
+            )));
+        }
+        self.bytes.write(token)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,228 @@
+//! The endpoints that delete versions, and those for compatibility levels and modes.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::error::{
+    CONFIG_NOT_SET, INVALID_COMPATIBILITY, INVALID_MODE, MODE_NOT_SET, NOT_PERMITTED, REFERENCED,
+    SUBJECT_NOT_FOUND, SUBJECT_NOT_SOFT_DELETED, SUBJECT_SOFT_DELETED, VERSION_NOT_SOFT_DELETED,
+    VERSION_SOFT_DELETED,
+};
+use super::read::parse_version;
+use super::request::Body;
+use super::state::{Key, Mode, Settings, Version};
+use super::{Action, ApiError, Call, Result};
+
+impl Call<'_> {
+    pub(super) fn delete_subject(&mut self, subject: &str) -> Result {
+        self.authorize(Action::Delete, Some(subject))?;
+        let (deleted, live): (Vec<_>, Vec<_>) =
+            self.versions(subject, true)?.into_iter().partition(|it| it.1.deleted);
+        let what = format!("Subject '{subject}'");
+        self.check_order(&what, live.is_empty(), [SUBJECT_SOFT_DELETED, SUBJECT_NOT_SOFT_DELETED])?;
+        let versions = if live.is_empty() { deleted } else { live };
+        self.delete(subject, &versions)?;
+        self.store(subject, Settings::default())?;
+        Ok(versions.iter().map(|it| it.0).collect())
+    }
+
+    pub(super) fn delete_version(&mut self, subject: &str, text: &str) -> Result {
+        self.authorize(Action::Delete, Some(subject))?;
+        let (number, version) = self.version(
+            subject,
+            text,
+            parse_version(text)?.is_some() || self.target.flag("permanent"),
+        )?;
+        let what = format!("Version {number} of subject '{subject}'");
+        self.check_order(&what, version.deleted, [VERSION_SOFT_DELETED, VERSION_NOT_SOFT_DELETED])?;
+        self.delete(subject, &[(number, version)])?;
+        Ok(number.into())
+    }
+
+    /// A soft deletion must precede a permanent one.
+    fn check_order(
+        &self,
+        what: &str,
+        is_deleted: bool,
+        [already, not_yet]: [u32; 2],
+    ) -> Result<()> {
+        match (is_deleted, self.target.flag("permanent")) {
+            (true, false) => Err(ApiError::new(already, format!("{what} is already soft-deleted"))),
+            (false, true) => Err(ApiError::new(
+                not_yet,
+                format!("{what} must be soft-deleted before it is deleted permanently"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn delete(&mut self, subject: &str, versions: &[(i32, Version)]) -> Result<()> {
+        self.writable_mode(subject)?;
+        let (state, is_permanent) = (self.state, self.target.flag("permanent"));
+        let numbers: BTreeSet<_> = versions.iter().map(|it| it.0).collect();
+        let remains = |id| {
+            state.uses_of(id, is_permanent).any(|it| it.0 != subject || !numbers.contains(&it.1))
+        };
+        if let Some((number, id)) = state
+            .referrers(subject, is_permanent)
+            .find(|it| numbers.contains(&it.0) && remains(it.1))
+        {
+            return Err(ApiError::new(
+                REFERENCED,
+                format!("Version {number} of subject '{subject}' is referenced by schema {id}"),
+            ));
+        }
+        for &(number, Version { id, .. }) in versions {
+            let key = Key::Version(subject.to_owned(), number);
+            self.records.push(if is_permanent {
+                key.remove()
+            } else {
+                key.set(&Version { id, deleted: true })
+            });
+        }
+        let ids: BTreeSet<_> = versions.iter().map(|it| it.1.id).collect();
+        self.records.extend(
+            ids.into_iter()
+                .filter(|id| is_permanent && !remains(*id))
+                .map(|id| Key::Schema(id).remove()),
+        );
+        Ok(())
+    }
+
+    pub(super) fn config(&mut self, method: &str, subject: Option<&str>) -> Result {
+        let (name, own) = self.own_settings(method, subject)?;
+        if method != "GET" {
+            self.writable_mode(name)?;
+        }
+        if method == "PUT" {
+            let mut body = Body::parse(self.body)?;
+            let level = body.take_constant("compatibilityLevel", INVALID_COMPATIBILITY)?;
+            let compatibility =
+                body.take_constant("compatibility", INVALID_COMPATIBILITY)?.or(level);
+            let normalize = body.take("normalize", INVALID_COMPATIBILITY)?;
+            body.refuse(|_| true, NOT_PERMITTED)?;
+            self.store(
+                name,
+                Settings {
+                    compatibility: compatibility.or(own.compatibility),
+                    normalize: normalize.or(own.normalize),
+                    ..own
+                },
+            )?;
+            return Ok(without_nulls(
+                json!({"compatibility": compatibility, "normalize": normalize}),
+            ));
+        }
+        let cleared = Settings { mode: own.mode, ..Settings::default() };
+        let Settings { compatibility, normalize, .. } =
+            self.get_or_clear(method, name, cleared, (CONFIG_NOT_SET, "compatibility level"))?;
+        Ok(without_nulls(
+            json!({"compatibilityLevel": compatibility.unwrap_or_default(), "normalize": normalize}),
+        ))
+    }
+
+    pub(super) fn mode(&mut self, method: &str, subject: Option<&str>) -> Result {
+        let (name, own) = self.own_settings(method, subject)?;
+        if method != "PUT" {
+            let settings = self.get_or_clear(
+                method,
+                name,
+                Settings { mode: None, ..own },
+                (MODE_NOT_SET, "mode"),
+            )?;
+            return Ok(json!({"mode": settings.mode.unwrap_or_default()}));
+        }
+        let mode = Body::parse(self.body)?.take_constant("mode", INVALID_MODE)?;
+        let mode = Some(mode.ok_or_else(|| ApiError::new(INVALID_MODE, "The mode is missing"))?);
+        let has_versions = || {
+            self.state
+                .versions
+                .iter()
+                .any(|(key, it)| !it.deleted && subject.is_none_or(|it| it == &*key.0))
+        };
+        if mode == Some(Mode::Import)
+            && own.mode != mode
+            && !self.target.flag("force")
+            && has_versions()
+        {
+            return Err(ApiError::not_permitted(
+                "Cannot import, because there are schemas already; hint: set force=true",
+            ));
+        }
+        self.store(name, Settings { mode, ..own })?;
+        Ok(json!({"mode": mode}))
+    }
+
+    /// Any client may read the settings of the registry.
+    fn own_settings<'s>(
+        &mut self,
+        method: &str,
+        subject: Option<&'s str>,
+    ) -> Result<(&'s str, Settings)> {
+        if method != "GET" || subject.is_some() {
+            self.authorize(
+                if method == "GET" { Action::Read } else { Action::Configure },
+                subject,
+            )?;
+        }
+        let name = subject.unwrap_or_default();
+        Ok((name, self.state.own_settings(name)))
+    }
+
+    /// Returns the settings from before the request.
+    fn get_or_clear(
+        &mut self,
+        method: &str,
+        subject: &str,
+        cleared: Settings,
+        (code, what): (u32, &str),
+    ) -> Result<Settings> {
+        if !subject.is_empty()
+            && cleared == self.state.own_settings(subject)
+            && !self.target.flag("defaultToGlobal")
+        {
+            let code = if method == "GET" { code } else { SUBJECT_NOT_FOUND };
+            return Err(ApiError::new(
+                code,
+                format!("Subject '{subject}' has no {what} of its own"),
+            ));
+        }
+        if method == "DELETE" {
+            self.store(subject, cleared)?;
+        }
+        Ok(self.state.settings(subject))
+    }
+
+    fn store(&mut self, subject: &str, settings: Settings) -> Result<()> {
+        let (key, before) = (Key::Settings(subject.to_owned()), self.state.own_settings(subject));
+        if settings != before {
+            if before == Settings::default() {
+                self.check_capacity()?;
+            }
+            self.records.push(if settings == Settings::default() {
+                key.remove()
+            } else {
+                key.set(&settings)
+            });
+        }
+        Ok(())
+    }
+
+    pub(super) fn writable_mode(&self, subject: &str) -> Result<Mode> {
+        match self.state.settings(subject).mode.unwrap_or_default() {
+            mode @ (Mode::Readwrite | Mode::Import) => Ok(mode),
+            _ if subject.is_empty() => {
+                Err(ApiError::not_permitted("The registry is in read-only mode"))
+            }
+            _ => Err(ApiError::not_permitted(format!("Subject '{subject}' is in read-only mode"))),
+        }
+    }
+}
+
+fn without_nulls(mut object: Value) -> Value {
+    if let Value::Object(members) = &mut object {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
+}

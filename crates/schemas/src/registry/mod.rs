@@ -1,0 +1,169 @@
+//! The schema registry without its I/O: Confluent's REST API as a function from a state and a request to a response
+//! and the records to store.
+
+mod admin;
+mod check;
+mod error;
+mod read;
+mod register;
+mod request;
+mod state;
+
+use serde_json::{Value, json};
+
+pub use self::check::{Checker, Failure, Level, Rule, ValidatorCache};
+pub use self::error::ApiError;
+use self::request::Target;
+pub use self::request::{Request, Response};
+pub use self::state::{Record, Reference, State};
+
+type Result<T = Value> = std::result::Result<T, ApiError>;
+
+/// What a request does with a subject, or with the whole registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Read schemas and settings.
+    Read,
+    /// Register a version.
+    Write,
+    /// Delete versions.
+    Delete,
+    /// Change the compatibility level or the mode, or choose ids.
+    Configure,
+}
+
+/// What a decision depends on, apart from the state.
+pub struct Context<'a> {
+    /// Whether the client may do something with a subject, or with the registry if there is none.
+    pub allows: &'a dyn Fn(Action, Option<&str>) -> bool,
+    /// Nothing is added once [`State::bytes`] has reached this.
+    pub bytes_max: usize,
+    /// How many times the cluster was restored from its bucket.
+    pub restores: u64,
+}
+
+/// The result of a request.
+pub struct Decision {
+    /// Valid once the records are committed.
+    pub response: Response,
+    /// To be appended atomically, directly after the state that the decision was based on.
+    pub records: Vec<Record>,
+    /// What the client was not allowed to do.
+    pub denied: Option<(Action, Option<String>)>,
+}
+
+/// Handles a request.
+pub fn decide(state: &State, context: &Context<'_>, request: &Request) -> Decision {
+    let target = Target::parse(&request.target);
+    let mut call = Call {
+        state,
+        context,
+        target: &target,
+        body: &request.body,
+        records: Vec::new(),
+        denied: None,
+    };
+    match call.route(&request.method) {
+        Ok(body) => Decision {
+            response: Response { status: 200, body },
+            records: call.records,
+            denied: None,
+        },
+        Err(error) => Decision { response: error.into(), records: Vec::new(), denied: call.denied },
+    }
+}
+
+struct Call<'a> {
+    state: &'a State,
+    context: &'a Context<'a>,
+    target: &'a Target,
+    body: &'a [u8],
+    records: Vec<Record>,
+    denied: Option<(Action, Option<String>)>,
+}
+
+impl Call<'_> {
+    fn route(&mut self, method: &str) -> Result<String> {
+        let path: Vec<&str> = self.target.path.iter().map(String::as_str).collect();
+        let text = |described: Value| described["schema"].as_str().unwrap_or_default().to_owned();
+        let value = match (method, &path[..]) {
+            ("GET" | "POST", []) => json!({}),
+            ("GET", ["contexts"]) => json!(["."]),
+            ("GET", ["schemas"]) => return self.list_schemas(),
+            ("GET", ["schemas", "types"]) => json!(["JSON", "PROTOBUF", "AVRO"]),
+            ("GET", ["schemas", "ids" | "guids", id]) => self.get_schema(id)?,
+            ("GET", ["schemas", "ids", id, "schema"]) => return self.get_schema(id).map(text),
+            ("GET", ["schemas", "ids", id, what @ ("subjects" | "versions")]) => {
+                self.list_uses(id, *what == "versions")?
+            }
+            ("GET", ["subjects"]) => self.list_subjects(),
+            ("POST", ["subjects", subject]) => self.look_up(subject)?,
+            ("DELETE", ["subjects", subject]) => self.delete_subject(subject)?,
+            ("GET", ["subjects", subject, "versions"]) => self.list_versions(subject)?,
+            ("POST", ["subjects", subject, "versions"]) => self.register(subject)?,
+            ("GET", ["subjects", subject, "versions", version]) => {
+                self.get_version(subject, version)?
+            }
+            ("DELETE", ["subjects", subject, "versions", version]) => {
+                self.delete_version(subject, version)?
+            }
+            ("GET", ["subjects", subject, "versions", version, "schema"]) => {
+                return self.get_version(subject, version).map(text);
+            }
+            ("GET", ["subjects", subject, "versions", version, "referencedby"]) => {
+                self.list_referrers(subject, version)?
+            }
+            ("POST", ["compatibility", "subjects", subject, "versions", version @ ..])
+                if version.len() < 2 =>
+            {
+                self.test(subject, version.first().copied())?
+            }
+            ("GET" | "PUT" | "DELETE", ["config", subject @ ..]) if subject.len() < 2 => {
+                self.config(method, subject.first().copied())?
+            }
+            ("GET" | "PUT" | "DELETE", ["mode", subject @ ..]) if subject.len() < 2 => {
+                self.mode(method, subject.first().copied())?
+            }
+            (
+                _,
+                []
+                | ["schemas"]
+                | ["subjects" | "config" | "mode"]
+                | ["subjects" | "config" | "mode", _]
+                | ["subjects", _, "versions", ..],
+            ) => {
+                return Err(ApiError::new(405, "HTTP 405 Method Not Allowed"));
+            }
+            _ => return Err(ApiError::new(404, "HTTP 404 Not Found")),
+        };
+        Ok(value.to_string())
+    }
+
+    fn may_read(&self, subject: &str) -> bool {
+        (self.context.allows)(Action::Read, Some(subject))
+    }
+
+    fn authorize(&mut self, action: Action, subject: Option<&str>) -> Result<()> {
+        subject.map_or(Ok(()), request::check_subject)?;
+        if (self.context.allows)(action, subject) {
+            return Ok(());
+        }
+        self.denied = Some((action, subject.map(str::to_owned)));
+        let resource = subject.map_or("the registry".to_owned(), |it| format!("subject '{it}'"));
+        Err(ApiError::new(
+            error::FORBIDDEN,
+            format!("User is denied operation {action:?} on {resource}"),
+        ))
+    }
+
+    fn check_capacity(&self) -> Result<()> {
+        if self.state.bytes() < self.context.bytes_max {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            error::NOT_PERMITTED,
+            "The registry is full; hint: delete schemas permanently, or raise \
+             klamm.schema.registry.max.bytes",
+        ))
+    }
+}

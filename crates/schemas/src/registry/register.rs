@@ -1,0 +1,292 @@
+//! The endpoints that take a schema: registration, import, lookup and the compatibility test.
+
+use std::sync::Mutex;
+
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::error::{INCOMPATIBLE, INVALID_SCHEMA, INVALID_VERSION, SCHEMA_NOT_FOUND};
+use super::read::{parse_version, with_version};
+use super::request::Body;
+use super::state::{Compatibility, Definition, Key, LastId, Mode, Version};
+use super::{Action, ApiError, Call, Reference, Result};
+use crate::framing::{Guid, SchemaId};
+use crate::limits::{REFERENCES_MAX, check_name};
+use crate::{Budget, Error, Format, Schema};
+
+/// Versions of one subject, including soft-deleted ones. Deleting them all takes one batch.
+const VERSIONS_MAX: usize = 10_000;
+/// The bucket may hold records whose schemas were registered too late to be restored. Their ids are not reused.
+const IDS_SKIPPED_BY_RESTORE: i32 = 100_000;
+/// For all comparisons of one request. Parsing an earlier version takes one step for each byte.
+const COMPARISON_STEPS_MAX: usize = 8_000_000;
+
+/// The schema in a request.
+struct Candidate {
+    definition: Definition,
+    parsed: Schema,
+    normalizes: bool,
+    id: Option<i32>,
+    version: Option<i32>,
+}
+
+impl Candidate {
+    fn is(&self, stored: &Definition) -> bool {
+        stored.canonical_hash == self.definition.canonical_hash
+            || (self.normalizes && stored.normalized_hash == self.definition.normalized_hash)
+    }
+}
+
+impl Call<'_> {
+    pub(super) fn look_up(&mut self, subject: &str) -> Result {
+        self.authorize(Action::Read, Some(subject))?;
+        self.versions(subject, self.with_deleted())?;
+        let candidate = self.candidate(subject)?;
+        let found = self.registered(subject, &candidate, self.with_deleted()).next();
+        self.describe_version(
+            subject,
+            found.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?,
+        )
+    }
+
+    pub(super) fn test(&mut self, subject: &str, version: Option<&str>) -> Result {
+        self.authorize(Action::Read, Some(subject))?;
+        let candidate = self.candidate(subject)?;
+        let against = match version {
+            Some(text) if parse_version(text)?.is_some() => {
+                vec![self.version(subject, text, false)?]
+            }
+            Some(_) => Vec::from_iter(self.state.versions_of(subject, false).next_back()),
+            None => self.state.versions_of(subject, false).collect(),
+        };
+        candidate.parsed.check_defaults()?;
+        let problem = self.incompatibility(subject, &candidate.parsed, &against)?;
+        let mut result = json!({"is_compatible": problem.is_none()});
+        if self.target.flag("verbose") {
+            result["messages"] = problem.into_iter().collect();
+        }
+        Ok(result)
+    }
+
+    pub(super) fn register(&mut self, subject: &str) -> Result {
+        self.authorize(Action::Write, Some(subject))?;
+        let candidate = self.candidate(subject)?;
+        let is_requested = |(number, it): &(i32, Version)| {
+            candidate.id.is_none_or(|id| id == it.id)
+                && candidate.version.is_none_or(|wanted| wanted == *number)
+        };
+        if let Some(found) = self.registered(subject, &candidate, false).find(is_requested) {
+            return self.describe_version(subject, found);
+        }
+        let is_import = self.writable_mode(subject)? == Mode::Import;
+        self.check_capacity()?;
+        let all: Vec<_> = self.state.versions_of(subject, true).collect();
+        let next =
+            all.last().map_or(0, |it| it.0).checked_add(1).filter(|_| all.len() < VERSIONS_MAX);
+        let next = next.ok_or_else(|| {
+            ApiError::not_permitted(format!("A subject can have at most {VERSIONS_MAX} versions"))
+        })?;
+        let number = candidate.version.unwrap_or(next);
+        let id = match (is_import, candidate.id) {
+            (true, Some(id)) => self.check_import(subject, &candidate, id, number)?,
+            (true, None) => {
+                return Err(ApiError::not_permitted(format!(
+                    "Subject '{subject}' is in import mode, which requires an id"
+                )));
+            }
+            (false, Some(_)) => {
+                return Err(ApiError::not_permitted(format!(
+                    "Subject '{subject}' is not in import mode"
+                )));
+            }
+            (false, None) if number != next => {
+                return Err(ApiError::new(
+                    INVALID_SCHEMA,
+                    format!("The next version is {next}, not {number}"),
+                ));
+            }
+            (false, None) => self.check_evolution(subject, &candidate)?,
+        };
+        let stored = self.state.definition(id).ok();
+        if stored.is_none() {
+            self.records.push(
+                Key::LastId
+                    .set(&LastId { id: id.max(self.last_id()), restores: self.context.restores }),
+            );
+            self.records.push(Key::Schema(id).set(&candidate.definition));
+        }
+        let version = Version { id, deleted: false };
+        self.records.push(Key::Version(subject.to_owned(), number).set(&version));
+        Ok(with_version(
+            self.describe(id, stored.unwrap_or(&candidate.definition))?,
+            subject,
+            (number, version),
+        ))
+    }
+
+    /// Returns the id of an acceptable new version.
+    fn check_evolution(&self, subject: &str, candidate: &Candidate) -> Result<i32> {
+        candidate.parsed.check_defaults()?;
+        for Reference { subject, version, .. } in &candidate.definition.references {
+            if self.state.versions_of(subject, false).all(|it| it.0 != *version) {
+                return Err(Error::new(format_args!(
+                    "the referenced version {version} of subject '{subject}' is deleted"
+                ))
+                .into());
+            }
+        }
+        let live: Vec<_> = self.state.versions_of(subject, false).collect();
+        if let Some(problem) = self.incompatibility(subject, &candidate.parsed, &live)? {
+            let message = format!(
+                "Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {problem}"
+            );
+            return Err(ApiError::new(INCOMPATIBLE, message));
+        }
+        let known = self
+            .state
+            .find(SchemaId::Guid(candidate.definition.canonical_hash))
+            .find(|(_, it)| candidate.is(it));
+        known
+            .map(|it| it.0)
+            .or(self.last_id().checked_add(1))
+            .ok_or_else(|| ApiError::not_permitted("No schema ids are left"))
+    }
+
+    fn check_import(
+        &mut self,
+        subject: &str,
+        candidate: &Candidate,
+        id: i32,
+        number: i32,
+    ) -> Result<i32> {
+        // All subjects share the ids.
+        self.authorize(Action::Configure, None)?;
+        for taken in [SchemaId::Number(id), SchemaId::Guid(candidate.definition.guid)] {
+            if self.state.find(taken).any(|(_, it)| !candidate.is(it)) {
+                return Err(ApiError::not_permitted(format!(
+                    "The id {taken} belongs to another schema"
+                )));
+            }
+        }
+        if self.state.versions_of(subject, true).any(|it| it.0 == number && it.1.id != id) {
+            return Err(ApiError::not_permitted(format!(
+                "Version {number} of subject '{subject}' has another id"
+            )));
+        }
+        Ok(id)
+    }
+
+    fn last_id(&self) -> i32 {
+        let LastId { id, restores } = self.state.last_id;
+        let missed = i32::try_from(self.context.restores.saturating_sub(restores)).unwrap_or(1);
+        id.saturating_add(missed.saturating_mul(IDS_SKIPPED_BY_RESTORE))
+    }
+
+    /// The versions that equal the candidate, newest first.
+    fn registered(
+        &self,
+        subject: &str,
+        candidate: &Candidate,
+        with_deleted: bool,
+    ) -> impl Iterator<Item = (i32, Version)> {
+        let all = self.state.versions_of(subject, with_deleted).rev();
+        all.filter(|(_, it)| self.state.definition(it.id).is_ok_and(|it| candidate.is(it)))
+    }
+
+    fn incompatibility(
+        &self,
+        subject: &str,
+        new: &Schema,
+        earlier: &[(i32, Version)],
+    ) -> Result<Option<String>> {
+        let (backward, forward, count) =
+            match self.state.settings(subject).compatibility.unwrap_or_default() {
+                Compatibility::None => return Ok(None),
+                Compatibility::Backward => (true, false, 1),
+                Compatibility::Forward => (false, true, 1),
+                Compatibility::Full => (true, true, 1),
+                Compatibility::BackwardTransitive => (true, false, usize::MAX),
+                Compatibility::ForwardTransitive => (false, true, usize::MAX),
+                Compatibility::FullTransitive => (true, true, usize::MAX),
+            };
+        let budget = &mut Budget::new(COMPARISON_STEPS_MAX);
+        for (number, version) in earlier.iter().rev().take(count) {
+            let old = self.state.parse_stored(self.state.definition(version.id)?)?;
+            budget.spend(old.source_bytes())?;
+            if backward && let Err(error) = new.can_read_within(&old, budget) {
+                return Ok(Some(format!(
+                    "the new schema cannot read data written with version {number}: {error}"
+                )));
+            }
+            if forward && let Err(error) = old.can_read_within(new, budget) {
+                return Ok(Some(format!(
+                    "version {number} cannot read data written with the new schema: {error}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    fn candidate(&mut self, subject: &str) -> Result<Candidate> {
+        let mut body = Body::parse(self.body)?;
+        body.refuse(
+            |name| {
+                matches!(name, "metadata" | "ruleSet" | "schemaTagsToAdd" | "schemaTagsToRemove")
+            },
+            INVALID_SCHEMA,
+        )?;
+        let format: Format = body.take_constant("schemaType", INVALID_SCHEMA)?.unwrap_or_default();
+        let text: String = body.take("schema", INVALID_SCHEMA)?.unwrap_or_default();
+        let id = body.take("id", INVALID_SCHEMA)?.filter(|id| *id > 0);
+        let version = body.take("version", INVALID_VERSION)?.filter(|version| *version > 0);
+        let guid = body.take("guid", INVALID_SCHEMA)?.filter(|_| id.is_some());
+        let references = self.references(&mut body)?;
+        let normalizes = self.target.flag("normalize")
+            || (id.is_none() && self.state.settings(subject).normalize == Some(true));
+        let mut parsed = self.state.parse(format, &text, &references)?;
+        if normalizes && format == Format::Json && parsed.text != parsed.normalized {
+            parsed = self.state.parse(format, &parsed.normalized, &references)?;
+        }
+        let mut sorted = references.clone();
+        sorted.sort();
+        let canonical_hash = hash(format, &parsed.canonical, &references);
+        let definition = Definition {
+            schema_type: format,
+            schema: parsed.text.clone(),
+            references,
+            guid: guid.unwrap_or(canonical_hash),
+            canonical_hash,
+            normalized_hash: hash(format, &parsed.normalized, &sorted),
+            validator: Mutex::default(),
+        };
+        Ok(Candidate { definition, parsed, normalizes, id, version })
+    }
+
+    fn references(&mut self, body: &mut Body) -> Result<Vec<Reference>> {
+        let mut references: Vec<Reference> =
+            body.take("references", INVALID_SCHEMA)?.unwrap_or_default();
+        if references.len() > REFERENCES_MAX {
+            return Err(Error::new(format_args!("more than {REFERENCES_MAX} references")).into());
+        }
+        for Reference { name, subject, version } in &mut references {
+            check_name(name.len())?;
+            self.authorize(Action::Read, Some(subject))?;
+            if *version == -1 {
+                let latest = self.state.versions_of(subject, false).next_back();
+                *version = latest
+                    .ok_or_else(|| {
+                        Error::new(format_args!(
+                            "the referenced subject '{subject}' does not exist"
+                        ))
+                    })?
+                    .0;
+            }
+        }
+        Ok(references)
+    }
+}
+
+fn hash(format: Format, text: &str, references: &[Reference]) -> Guid {
+    let digest = Sha256::digest(json!([format, text, references]).to_string());
+    Guid(*digest.first_chunk().expect("it has 32 bytes"))
+}

@@ -1,0 +1,145 @@
+//! Requests and responses, whether they arrive over HTTP or the Kafka protocol.
+
+use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::error::{BAD_REQUEST, INVALID_SUBJECT};
+use super::{ApiError, Result};
+use crate::Error;
+use crate::limits::parse_json;
+
+const SUBJECT_BYTES_MAX: usize = 512;
+
+/// A request of the REST API.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The HTTP method.
+    pub method: String,
+    /// The path and query.
+    pub target: String,
+    /// JSON, or nothing.
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    /// The largest body. Escaping can double the size of a schema.
+    pub const BODY_BYTES_MAX: usize = 2 << 20;
+
+    /// Whether a successful response stays valid, so that it needs no current state.
+    pub fn is_immutable(&self) -> bool {
+        let path = Target::parse(&self.target).path;
+        self.method == "GET" && path.len() == 3 && path[0] == "schemas"
+    }
+}
+
+/// A response of the REST API.
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// The HTTP status.
+    pub status: u16,
+    /// JSON, or the text of a schema.
+    pub body: String,
+}
+
+pub(super) struct Target {
+    pub(super) path: Vec<String>,
+    query: BTreeMap<String, String>,
+}
+
+impl Target {
+    pub(super) fn parse(target: &str) -> Self {
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let path = path.trim_matches('/').split_terminator('/').map(decode).collect();
+        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+        Self {
+            path,
+            query: pairs
+                .map(|(key, value)| (decode(key), decode(&value.replace('+', " "))))
+                .collect(),
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> &str {
+        self.query.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn flag(&self, name: &str) -> bool {
+        self.get(name).eq_ignore_ascii_case("true")
+    }
+
+    /// Applies `offset` and `limit`. A negative limit means none.
+    pub(super) fn page<I: Iterator>(&self, items: I) -> impl Iterator<Item = I::Item> + use<I> {
+        items
+            .skip(self.get("offset").parse().unwrap_or(0))
+            .take(self.get("limit").parse().unwrap_or(usize::MAX))
+    }
+}
+
+/// The members of a request's body.
+pub(super) struct Body(Map<String, Value>);
+
+impl Body {
+    pub(super) fn parse(body: &[u8]) -> Result<Self> {
+        match parse_json(body) {
+            Ok(Value::Object(members)) => Ok(Self(members)),
+            Ok(_) => Err(ApiError::new(BAD_REQUEST, "The request body must be a JSON object")),
+            Err(error) => {
+                Err(ApiError::new(BAD_REQUEST, format!("Cannot read the request body: {error}")))
+            }
+        }
+    }
+
+    /// Removes a member. A value of the wrong type is an error with `code`.
+    pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str, code: u32) -> Result<Option<T>> {
+        let value = self.0.remove(name).filter(|it| it != "").unwrap_or_default();
+        serde_json::from_value(value)
+            .map_err(|error| ApiError::new(code, format!("Invalid {name}: {}", Error::new(error))))
+    }
+
+    /// As [`Self::take`], for a constant that may be written in any case.
+    pub(super) fn take_constant<T: DeserializeOwned>(
+        &mut self,
+        name: &str,
+        code: u32,
+    ) -> Result<Option<T>> {
+        if let Some(Value::String(text)) = self.0.get_mut(name) {
+            text.make_ascii_uppercase();
+        }
+        self.take(name, code)
+    }
+
+    /// Refuses members that ask for a feature that the registry lacks.
+    pub(super) fn refuse(&self, is_unsupported: impl Fn(&str) -> bool, code: u32) -> Result<()> {
+        match self.0.iter().find(|(name, value)| is_unsupported(name) && !is_empty(value)) {
+            Some((name, _)) => {
+                Err(ApiError::new(code, format!("{} is not supported", Error::new(name))))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => members.values().all(is_empty),
+        Value::Array(items) => items.is_empty(),
+        other => other.is_null() || other == "" || *other == false,
+    }
+}
+
+pub(super) fn check_subject(subject: &str) -> Result<()> {
+    let reason = if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX {
+        format!("it must have 1 to {SUBJECT_BYTES_MAX} bytes")
+    } else if subject.contains(|it: char| it.is_control() || it == char::REPLACEMENT_CHARACTER) {
+        "it must be UTF-8 without control characters".to_owned()
+    } else if subject.starts_with(":.") {
+        "schema contexts are not supported".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(INVALID_SUBJECT, format!("Invalid subject: {reason}")))
+}

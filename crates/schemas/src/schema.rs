@@ -1,0 +1,216 @@
+//! A parsed schema of any format.
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use prost_reflect::FileDescriptor;
+use serde::{Deserialize, Serialize};
+
+use crate::error::{bail, ensure};
+use crate::framing::{Payload, prefix};
+use crate::limits::{REFERENCES_MAX, RESOLVED_BYTES_MAX, SCHEMA_BYTES_MAX, parse_json};
+use crate::{Budget, Error, Result, avro, json, protobuf};
+
+/// The steps for comparing two schemas, or converting one record.
+const STEPS_MAX: usize = 2_000_000;
+
+/// A schema language.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Format {
+    /// Apache Avro.
+    #[default]
+    Avro,
+    /// Protocol Buffers, with proto2 or proto3 syntax.
+    Protobuf,
+    /// JSON Schema, drafts 4 to 2020-12.
+    Json,
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The name and text of a referenced schema.
+pub type Dependency<'a> = (&'a str, &'a str);
+
+/// A schema with its references resolved.
+pub struct Schema {
+    /// What the registry stores and returns.
+    pub(crate) text: String,
+    /// Equal for texts that differ only in layout.
+    pub(crate) canonical: String,
+    /// Also ignores the order of declarations where it has no meaning.
+    pub(crate) normalized: String,
+    descriptor: Option<FileDescriptor>,
+    validator: Validator,
+}
+
+/// The part of a schema that checks payloads.
+pub struct Validator {
+    plan: Plan,
+    source_bytes: usize,
+}
+
+enum Plan {
+    Avro(avro::Plan),
+    Protobuf(protobuf::Plan),
+    Json(Box<json::Plan>),
+}
+
+impl Schema {
+    /// Parses a schema. Each of `dependencies` must follow those that it references itself. Protobuf may also be a
+    /// base64-encoded `FileDescriptorProto`.
+    ///
+    /// # Errors
+    /// When it is invalid or exceeds a limit.
+    pub fn parse(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self> {
+        // Registration must not depend on three parsers never panicking.
+        catch_unwind(AssertUnwindSafe(|| Self::build(format, text, dependencies)))
+            .unwrap_or_else(|_| Err(Error::new("the parser failed")))
+    }
+
+    fn build(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self> {
+        let text = text.trim_start_matches('\u{feff}');
+        ensure!(!text.trim().is_empty(), "the schema is empty");
+        check_size(text, dependencies)?;
+        let (plan, descriptor, [text, canonical, normalized]) = match format {
+            Format::Avro => {
+                let (plan, text) = avro::parse(text, dependencies)?;
+                (Plan::Avro(plan), None, [text.clone(), text.clone(), text])
+            }
+            Format::Protobuf => {
+                let (file, text) = protobuf::parse(text, dependencies)?;
+                let texts = [text, protobuf::print(&file, false), protobuf::print(&file, true)];
+                (Plan::Protobuf(protobuf::Plan::new(&file)), Some(file), texts)
+            }
+            Format::Json => {
+                let document = parse_json(text.as_bytes())?;
+                let (plan, text) =
+                    (json::Plan::new(&document, dependencies)?, json::minify(text.as_bytes()));
+                (Plan::Json(Box::new(plan)), None, [text.clone(), text, document.to_string()])
+            }
+        };
+        // The stored text is parsed again later, and may be longer than the input.
+        let source_bytes = check_size(&text, dependencies)?;
+        Ok(Self {
+            text,
+            canonical,
+            normalized,
+            descriptor,
+            validator: Validator { plan, source_bytes },
+        })
+    }
+
+    /// Checks that a consumer with this schema can read everything written with `writer`.
+    ///
+    /// # Errors
+    /// The first incompatibility.
+    pub fn can_read(&self, writer: &Self) -> Result {
+        self.can_read_within(writer, &mut Budget::new(STEPS_MAX))
+    }
+
+    pub(crate) fn can_read_within(&self, writer: &Self, budget: &mut Budget) -> Result {
+        if let (Some(reader), Some(writer)) = (&self.descriptor, &writer.descriptor) {
+            return protobuf::can_read(reader, writer);
+        }
+        match (&self.validator.plan, &writer.validator.plan) {
+            (Plan::Avro(reader), Plan::Avro(writer)) => avro::can_read(reader, writer, budget),
+            (Plan::Json(reader), Plan::Json(writer)) => reader.can_read(writer, budget),
+            _ => bail!("the schemas have different formats"),
+        }
+    }
+
+    /// Converts JSON to a key or value with the prefix for `id`. `message` selects a Protobuf message other than the
+    /// first.
+    ///
+    /// # Errors
+    /// When the JSON does not match the schema.
+    pub fn encode(&self, id: i32, message: Option<&str>, json: &[u8]) -> Result<Vec<u8>> {
+        let mut out = prefix(id);
+        let start = out.len();
+        match (&self.descriptor, &self.validator.plan) {
+            (Some(file), _) => protobuf::encode(file, message, &parse_json(json)?, &mut out)?,
+            _ if message.is_some() => bail!("only Protobuf schemas have messages"),
+            (_, Plan::Avro(plan)) => {
+                plan.encode(&parse_json(json)?, &mut out, &mut Budget::new(STEPS_MAX))?;
+            }
+            _ => out.extend(json),
+        }
+        self.validator
+            .validate(Payload { indexes: None, data: &out[start..] }, &mut Budget::for_batch())?;
+        Ok(out)
+    }
+
+    /// Converts a payload to one line of JSON.
+    ///
+    /// # Errors
+    /// When it does not match the schema, or is too large.
+    pub fn decode(&self, payload: Payload<'_>) -> Result<String> {
+        let budget = &mut Budget::new(STEPS_MAX);
+        match &self.validator.plan {
+            Plan::Avro(plan) => plan.decode(payload.data, budget),
+            Plan::Protobuf(plan) => {
+                let file = self.descriptor.as_ref().expect("it is a Protobuf schema");
+                protobuf::decode(file, plan, payload, budget)
+            }
+            Plan::Json(_) => parse_json(payload.data).map(|_| json::minify(payload.data)),
+        }
+    }
+
+    /// Drops all that validation does not need.
+    pub fn into_validator(self) -> Validator {
+        self.validator
+    }
+
+    /// Checks Avro's default values. Imports skip this, because other registries do.
+    pub(crate) fn check_defaults(&self) -> Result {
+        let Plan::Avro(plan) = &self.validator.plan else { return Ok(()) };
+        plan.check_defaults(&mut Budget::new(STEPS_MAX))
+    }
+
+    /// The base64-encoded descriptor of a Protobuf schema.
+    pub(crate) fn serialized(&self) -> Result<Option<String>> {
+        self.descriptor.as_ref().map(protobuf::serialize).transpose()
+    }
+
+    pub(crate) fn source_bytes(&self) -> usize {
+        self.validator.source_bytes
+    }
+}
+
+fn check_size(text: &str, dependencies: &[Dependency<'_>]) -> Result<usize> {
+    let total = text.len() + dependencies.iter().map(|(_, text)| text.len()).sum::<usize>();
+    ensure!(text.len() <= SCHEMA_BYTES_MAX, "the schema is larger than {SCHEMA_BYTES_MAX} bytes");
+    ensure!(dependencies.len() <= REFERENCES_MAX, "more than {REFERENCES_MAX} references");
+    ensure!(
+        total <= RESOLVED_BYTES_MAX,
+        "the schema and its references are larger than {RESOLVED_BYTES_MAX} bytes"
+    );
+    Ok(total)
+}
+
+impl Validator {
+    /// Checks a payload. Valid Avro and Protobuf payloads are not decoded into memory.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn validate(&self, payload: Payload<'_>, budget: &mut Budget) -> Result {
+        match &self.plan {
+            Plan::Avro(plan) => plan.validate(payload.data, budget),
+            Plan::Protobuf(plan) => plan.validate(payload, budget).map(drop),
+            Plan::Json(plan) => plan.validate(payload.data, budget),
+        }
+    }
+
+    /// An estimate of its size in memory.
+    pub fn memory_bytes(&self) -> usize {
+        match &self.plan {
+            Plan::Avro(plan) => 2 * self.source_bytes + plan.memory_bytes(),
+            Plan::Protobuf(plan) => self.source_bytes + plan.memory_bytes(),
+            Plan::Json(plan) => 8 * self.source_bytes + plan.memory_bytes(),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Oversized, deep and recursive input, in a process with limited memory and CPU time.
+
+use std::process::Command;
+
+use schemas::Format::{self, Avro, Json, Protobuf};
+use schemas::Schema;
+
+use crate::{assert_contains, parse, proto, record, verdict};
+
+#[test]
+fn hostile_input_is_refused_within_256_mib_and_a_minute() {
+    if std::env::var_os("UNDER_LIMITS").is_some() {
+        schemas();
+        payloads();
+        return accepted();
+    }
+    let status = Command::new("sh")
+        .args(["-c", r#"ulimit -d 262144 && ulimit -t 60 && exec "$0" -q hostile_input"#])
+        .arg(std::env::current_exe().unwrap())
+        .env("UNDER_LIMITS", "1")
+        .status();
+    assert!(status.unwrap().success());
+}
+
+fn list(count: usize, separator: &str, each: impl Fn(usize) -> String) -> String {
+    (1..=count).map(each).collect::<Vec<_>>().join(separator)
+}
+
+fn nest(count: usize, open: &str, inner: &str, close: &str) -> String {
+    open.repeat(count) + inner + &close.repeat(count)
+}
+
+/// Definitions of which each refers to the next wherever `link` has an `@`.
+fn chain(count: usize, link: &str, last: &str) -> String {
+    let links = list(count, ",", |n| {
+        format!(r#""{n}":{}"#, link.replace('@', &format!(r##"{{"$ref":"#/$defs/{}"}}"##, n + 1)))
+    });
+    let draft = "https://json-schema.org/draft/2020-12/schema";
+    format!(
+        r##"{{"$schema":"{draft}","$ref":"#/$defs/1","$defs":{{{links},"{}":{last}}}}}"##,
+        count + 1
+    )
+}
+
+#[track_caller]
+fn refused(format: Format, text: &str, reason: &str) {
+    assert_contains(
+        &Schema::parse(format, text, &[]).err().expect("it is refused").to_string(),
+        reason,
+    );
+}
+
+fn schemas() {
+    for format in [Avro, Protobuf, Json] {
+        refused(format, &"x".repeat(10 << 20), "larger than");
+        refused(format, &"[".repeat(100_000), "nested more");
+    }
+    refused(
+        Avro,
+        &record(&list(10_001, ",", |n| format!(r#"{{"name":"f{n}","type":"int"}}"#))),
+        "more than 10000",
+    );
+    refused(
+        Avro,
+        &format!(r#"{{"type":"record","name":"{}.R","fields":[]}}"#, "n".repeat(100_000)),
+        "longer than",
+    );
+    refused(
+        Protobuf,
+        &proto(&list(10_001, "", |n| format!("int32 f{n} = {n};"))),
+        "more than 10000",
+    );
+    refused(Protobuf, &proto(&nest(10_000, "message M {", "", "}")), "nested more");
+    refused(
+        Protobuf,
+        &proto(&format!("option (a) = {{ {} }};", nest(10_000, "a < s: '>' ", "", ">"))),
+        "nested more",
+    );
+    refused(Protobuf, &proto(&format!("option (a){} = 1;", ".a".repeat(100_000))), "nested more");
+    refused(Protobuf, &proto(r#"import "default"; message M {}"#), "cycle");
+    refused(Json, r##"{"allOf":[{"$ref":"#"}]}"##, "loop");
+    refused(Json, &chain(5000, "@", "{}"), "chain");
+    refused(Json, r#"{"pattern":"((a{999}){999}){999}"}"#, "regex");
+    refused(
+        Json,
+        &format!(r#"{{"anyOf":[{}]}}"#, list(101, ",", |n| format!(r#"{{"pattern":"{n}"}}"#))),
+        "patterns",
+    );
+    // Both files exist, and a schema that read them would fail differently.
+    refused(Protobuf, &proto(r#"import "Cargo.toml"; message M {}"#), "not found");
+    refused(
+        Json,
+        &format!(
+            r#"{{"$ref":"file://{}/Cargo.toml"}}"#,
+            env!("CARGO_MANIFEST_DIR").replace(' ', "%20")
+        ),
+        "never read",
+    );
+}
+
+fn payloads() {
+    assert_contains(
+        &verdict(Avro, &record(r#"{"name":"n","type":["null","R"]}"#), &vec![2; 1 << 20]),
+        "nested more",
+    );
+    assert_contains(&verdict(Avro, &record(r#"{"name":"n","type":"R"}"#), b""), "nested more");
+    assert_contains(
+        &verdict(Avro, r#"{"type":"array","items":"null"}"#, b"\xfe\xff\xff\xff\xff\x7f\0"),
+        "items",
+    );
+    assert_contains(&verdict(Avro, r#""string""#, b"\xfe\xff\xff\xff\xff\x7f"), "unexpected end");
+    // Each record has ten of the previous one, and none takes a byte.
+    let records = list(20, ",", |n| {
+        let inner = if n == 1 { "null".to_owned() } else { format!("T{}", n - 1) };
+        record(&list(10, ",", |f| format!(r#"{{"name":"f{f}","type":"{inner}"}}"#)))
+            .replace('R', &format!("T{n}"))
+    });
+    assert_contains(&verdict(Avro, &format!("[{records}]"), &[38]), "too complex");
+    assert_contains(&verdict(Protobuf, &proto(""), &vec![0x0b; 1 << 20]), "nested more");
+    assert_contains(&verdict(Json, "{}", &vec![b'['; 1 << 20]), "nested more");
+    assert_contains(
+        &verdict(Json, "{}", format!("[{}1]", r#"{"a":1},"#.repeat(1 << 17)).as_bytes()),
+        "JSON values",
+    );
+    let branches = format!(
+        r#"{{"items":{{"anyOf":[{}]}}}}"#,
+        list(50, ",", |n| format!(r#"{{"const":"{}"}}"#, n.to_string().repeat(2000)))
+    );
+    assert_contains(
+        &verdict(Json, &branches, format!("[{}1]", "1,".repeat(90_000)).as_bytes()),
+        "too complex",
+    );
+}
+
+/// Input within the limits that would take exponential time, or a deep stack, if handled naively.
+fn accepted() {
+    let deep = nest(63, "[", "1", "]");
+    for keyword in ["anyOf", "allOf", "oneOf"] {
+        let fan = chain(14, &format!(r#"{{"{keyword}":[@,@,@,@,@,@]}}"#), r#"{"type":"string"}"#);
+        assert_ne!(verdict(Json, &fan, b"1"), "valid");
+        assert_eq!(verdict(Json, &fan, b"\"\"") == "valid", keyword != "oneOf");
+        let tree = format!(
+            r##"{{"type":"array","{keyword}":[{{"items":{{"$ref":"#"}}}},{{"items":{{"$ref":"#"}}}}]}}"##
+        );
+        assert_ne!(verdict(Json, &tree, deep.as_bytes()), "valid");
+    }
+    assert_ne!(
+        verdict(
+            Json,
+            &chain(14, r#"{"anyOf":[@,@,@,@,@,@],"unevaluatedProperties":false}"#, "{}"),
+            br#"{"a":1}"#
+        ),
+        "valid"
+    );
+    assert_ne!(
+        verdict(
+            Json,
+            &chain(14, r#"{"allOf":[@]}"#, r##"{"type":"array","items":{"$ref":"#"}}"##),
+            deep.as_bytes()
+        ),
+        "valid"
+    );
+    let [old, new] = ["{}", "false"].map(|last| parse(Json, &chain(4000, r#"{"items":@}"#, last)));
+    assert!(new.can_read(&old).is_err());
+    let wide = record(&list(9000, ",", |n| format!(r#"{{"name":"f{n}","type":"int"}}"#)));
+    parse(
+        Avro,
+        &(0..19).fold(wide, |inner, n| {
+            record(&format!(r#"{{"name":"f","type":{inner}}}"#)).replacen('R', &format!("T{n}"), 1)
+        }),
+    );
+}

@@ -1,0 +1,124 @@
+//! Validation, and conversion from and to JSON.
+
+use schemas::Format::{Avro, Json, Protobuf};
+use schemas::Schema;
+use schemas::framing::{SchemaId, split};
+
+use crate::{assert_contains, parse, proto, record, verdict};
+
+const FIELDS: &str = r#"{"name":"id","type":"int"},{"name":"paid","type":"boolean"},
+    {"name":"tags","type":{"type":"array","items":["null","string"]}},
+    {"name":"state","type":{"type":"enum","name":"S","symbols":["NEW"]},"default":"NEW"}"#;
+
+#[test]
+fn avro_violations_name_the_field() {
+    for (data, expected) in [
+        (&b"\x02\x01\x02\x02\x02a\0\0"[..], "valid"),
+        (b"\x02\x01\x01\x06\x02\x02a\0\0", "valid"),
+        (b"\x02\x01\x01\x08\x02\x02a\0\0", "field tags: a block has the wrong size"),
+        (b"\xff\xff\xff\xff\x7f", "field id: an int has more"),
+        (b"\x02\x02", "field paid: a boolean"),
+        (b"\x02\x01\x04\0\x04", "field tags[1]: the union has no branch 2"),
+        (b"\x02\x01\x02\x02\x02\xff", "field tags[0]: the string is not valid UTF-8"),
+        (b"\x02\x01\0\x02", "field state: the enum S has no symbol 1"),
+        (b"\x02\x01\0", "field state: unexpected end"),
+        (b"\x02\x01\0\0\0\0", "2 bytes follow"),
+    ] {
+        assert!(verdict(Avro, &record(FIELDS), data).starts_with(expected), "{expected}");
+    }
+}
+
+#[test]
+fn protobuf_violations_name_the_field() {
+    let schema = proto(
+        "required int32 id = 1; optional M next = 2; optional string s = 3; repeated fixed32 n = 9;",
+    );
+    for (data, expected) in [
+        (&b"\x08\x01\x4a\x04abcd\x4dabcd"[..], "valid"),
+        (b"\x08\x01\x20\x05\x2b\x08\x01\x2c", "valid"),
+        (b"\x08\x01\x12\0", "field next.id: the required field is missing"),
+        (b"\x0a\0", "field id: expected wire type 0, found 2"),
+        (b"\x1a\x01\xff", "field s: the string"),
+        (b"\x4a\x03abc", "field n: unexpected end"),
+        (b"\x2c", "field #5: unexpected wire type 4"),
+        (b"\0", "invalid field number 0"),
+    ] {
+        assert!(verdict(Protobuf, &schema, data).starts_with(expected), "{expected}");
+    }
+}
+
+#[test]
+fn json_violations_name_the_field_but_not_its_value() {
+    let schema = r#"{"properties":{"a":{"items":{"required":["b"],"properties":{"b":{"type":"integer"}}}}}}"#;
+    assert_eq!(verdict(Json, schema, br#"{"a":[{"b":1}]}"#), "valid");
+    assert_eq!(
+        verdict(Json, schema, br#"{"a":[{}]}"#),
+        "field a[0].b: the required field is missing"
+    );
+    assert_eq!(
+        verdict(Json, schema, br#"{"a":[{"b":"secret"}]}"#),
+        r#"field a[0].b: value is not of type "integer""#
+    );
+    assert_contains(&verdict(Json, schema, b"{} x"), "invalid JSON");
+}
+
+fn round_trip(schema: &Schema, message: Option<&str>, json: &str) -> String {
+    let decoded = schema.encode(7, message, json.as_bytes()).and_then(|data| {
+        let (id, payload) = split(&data, None)?;
+        assert_eq!(id, SchemaId::Number(7));
+        schema.decode(payload)
+    });
+    decoded.unwrap_or_else(|error| error.to_string())
+}
+
+#[test]
+fn json_converts_both_ways() {
+    let avro = parse(Avro, &record(FIELDS));
+    let input = r#"{"paid":true,"id":-3,"tags":[null,"ü",{"string":"b"}]}"#;
+    assert_eq!(
+        round_trip(&avro, None, input),
+        r#"{"id":-3,"paid":true,"tags":[null,"ü","b"],"state":"NEW"}"#
+    );
+    assert_eq!(round_trip(&avro, None, r#"{"id":"1"}"#), "field id: expected int");
+    assert_eq!(round_trip(&avro, None, r#"{"di":1}"#), "field di: not a field of R");
+    for (schema, json) in [
+        (r#""bytes""#, r#""ÿa""#),
+        (r#"{"type":"map","values":"float"}"#, r#"{"a":0.1,"b":"NaN"}"#),
+    ] {
+        assert_eq!(round_trip(&parse(Avro, schema), None, json), json);
+    }
+    let protobuf = parse(
+        Protobuf,
+        &proto(
+            "package p; message A { B.C c = 1; } message B { message C { int32 order_id = 1; } }",
+        ),
+    );
+    assert_eq!(round_trip(&protobuf, Some("B.C"), r#"{"orderId":4}"#), r#"{"order_id":4}"#);
+    assert_contains(&round_trip(&protobuf, None, r#"{"c":{"order_id":[]}}"#), "field c.order_id: ");
+}
+
+#[test]
+fn references_resolve_from_memory() {
+    let dependencies = [
+        ("a", r#"{"type":"fixed","name":"x.A","size":1}"#),
+        ("b", &record(r#"{"name":"a","type":"x.A"}"#)),
+    ];
+    assert_eq!(
+        round_trip(&Schema::parse(Avro, r#"["R"]"#, &dependencies).unwrap(), None, r#"{"a":"z"}"#),
+        r#"{"a":"z"}"#
+    );
+    for id in ["", r#""$id":"https://schemas.invalid/a/b.json","#, r#""$id":"order.json","#] {
+        let text = format!(r#"{{{id}"items":{{"$ref":"n.json#/definitions/n"}}}}"#);
+        let schema =
+            Schema::parse(Json, &text, &[("n.json", r#"{"definitions":{"n":{"type":"null"}}}"#)])
+                .unwrap();
+        assert_contains(&round_trip(&schema, None, "[null, 1]"), "field [1]: ");
+    }
+    let types = "calendar_period color date datetime dayofweek decimal expr fraction interval latlng \
+                 localized_text money month phone_number postal_address quaternion timeofday";
+    let imports: String =
+        types.split(' ').map(|it| format!("import \"google/type/{it}.proto\";")).collect();
+    let schema =
+        parse(Protobuf, &proto(&format!("{imports} message M {{ google.type.Decimal d = 1; }}")));
+    assert_eq!(round_trip(&schema, None, r#"{"d":{"value":"1"}}"#), r#"{"d":{"value":"1"}}"#);
+}

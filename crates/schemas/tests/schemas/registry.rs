@@ -1,0 +1,232 @@
+//! The REST API against a state in memory.
+
+use std::collections::BTreeMap;
+
+use schemas::registry::{Context, Request, State, decide};
+use serde_json::{Value, json};
+
+use crate::{assert_contains, proto, record};
+
+#[derive(Default)]
+struct Registry {
+    /// The log after compaction.
+    log: BTreeMap<Vec<u8>, Vec<u8>>,
+    state: State,
+    restores: u64,
+}
+
+impl Registry {
+    fn ask(&mut self, line: &str, body: &Value) -> Value {
+        let (method, target) = line.split_once(' ').expect("a method and a target");
+        let request =
+            Request { method: method.into(), target: target.into(), body: body.to_string().into() };
+        let context = Context { allows: &|_, _| true, bytes_max: 20_000, restores: self.restores };
+        let decision = decide(&self.state, &context, &request);
+        for record in decision.records {
+            self.state.apply(&record.key, record.value.as_deref()).expect("it is valid");
+            self.log.remove(&record.key);
+            self.log.extend(record.value.map(|value| (record.key, value)));
+        }
+        let mut replayed = State::default();
+        self.log
+            .iter()
+            .rev()
+            .for_each(|(key, value)| replayed.apply(key, Some(value)).expect("it is valid"));
+        assert_eq!(replayed.bytes(), self.state.bytes());
+        serde_json::from_str(&decision.response.body).expect("it is JSON")
+    }
+
+    /// The error code, or else the id, or else the whole response.
+    #[track_caller]
+    fn expect(&mut self, line: &str, body: &Value, expected: impl Into<Value>) {
+        let response = self.ask(line, body);
+        assert_eq!(
+            *response.get("error_code").or(response.get("id")).unwrap_or(&response),
+            expected.into(),
+            "{line}: {response}"
+        );
+    }
+}
+
+const NONE: &Value = &Value::Null;
+const REGISTER: &str = "POST /subjects/s/versions";
+
+fn avro(fields: &str) -> Value {
+    json!({"schema": record(fields)})
+}
+
+#[test]
+fn deletion_has_two_steps_and_never_frees_an_id() {
+    let (mut it, schema) = (Registry::default(), &avro(""));
+    it.expect(REGISTER, schema, 1);
+    it.expect("POST /subjects/a%2Fb/versions", schema, 1);
+    it.expect("GET /schemas/ids/1/subjects", NONE, ["a/b", "s"]);
+    for (line, expected) in [
+        ("DELETE /subjects/s?permanent=true", json!(40405)),
+        ("DELETE /subjects/s/versions/1?permanent=true", json!(40407)),
+        ("GET /subjects/s/versions/2", json!(40402)),
+        ("GET /subjects/s/versions/0", json!(42202)),
+        ("DELETE /subjects/s/versions/latest", json!(1)),
+        ("DELETE /subjects/s/versions/1", json!(40406)),
+        ("DELETE /subjects/s", json!(40404)),
+        ("GET /subjects/s/versions", json!(40401)),
+        ("GET /subjects", json!(["a/b"])),
+        ("GET /subjects?deleted=true&offset=1", json!(["s"])),
+        ("DELETE /subjects/s?permanent=true", json!([1])),
+        ("DELETE /subjects/a%2Fb", json!([1])),
+        ("GET /schemas/ids/1", json!(1)),
+        ("DELETE /subjects/a%2Fb?permanent=true", json!([1])),
+        ("GET /schemas/ids/1", json!(40403)),
+    ] {
+        it.expect(line, NONE, expected);
+    }
+    it.expect(REGISTER, schema, 2);
+    it.restores = 1;
+    it.expect("POST /subjects/t/versions", &json!({"schema": "\"int\""}), 100_003);
+    it.expect("POST /subjects/t/versions", &json!({"schema": "\"long\""}), 100_004);
+}
+
+#[test]
+fn each_level_checks_its_direction_and_versions() {
+    let (without, optional, required) =
+        ("", r#"{"name":"a","type":"int","default":0}"#, r#"{"name":"a","type":"int"}"#);
+    let histories = [
+        &[without, required][..],
+        &[required, without],
+        &[without, optional, required],
+        &[required, optional, without],
+    ];
+    for (level, expected) in [
+        ("NONE", [true, true, true, true]),
+        ("BACKWARD", [false, true, true, true]),
+        ("FORWARD", [true, false, true, true]),
+        ("FULL", [false, false, true, true]),
+        ("BACKWARD_TRANSITIVE", [false, true, false, true]),
+        ("FORWARD_TRANSITIVE", [true, false, true, false]),
+        ("FULL_TRANSITIVE", [false, false, false, false]),
+    ] {
+        let accepted = histories.map(|history| {
+            let mut it = Registry::default();
+            it.ask("PUT /config/s", &json!({"compatibility": level}));
+            history.iter().all(|fields| {
+                let test =
+                    it.ask("POST /compatibility/subjects/s/versions?verbose=true", &avro(fields));
+                test["messages"][0]
+                    .as_str()
+                    .inspect(|message| assert_contains(message, "field a: "));
+                assert_eq!(
+                    test["is_compatible"],
+                    it.ask(REGISTER, &avro(fields))["error_code"] != 409
+                );
+                test["is_compatible"] == true
+            })
+        });
+        assert_eq!(accepted, expected, "{level}");
+    }
+}
+
+#[test]
+fn a_referenced_version_cannot_be_deleted() {
+    let mut it = Registry::default();
+    let user = &json!({"schema": r#"["R"]"#, "references": [{"name": "R", "subject": "s", "version": -1}]});
+    it.expect("POST /subjects/u/versions", user, 42201);
+    it.expect(REGISTER, &avro(""), 1);
+    it.expect("POST /subjects/u/versions", user, 2);
+    it.expect("GET /subjects/s/versions/1/referencedby", NONE, [2]);
+    it.expect("DELETE /subjects/s", NONE, 42206);
+    it.expect("DELETE /subjects/u", NONE, [1]);
+    it.expect("DELETE /subjects/s", NONE, [1]);
+    it.expect("DELETE /subjects/s?permanent=true", NONE, 42206);
+}
+
+#[test]
+fn an_import_keeps_ids_and_versions() {
+    let (mut it, imported) =
+        (Registry::default(), &json!({"schema": "\"int\"", "id": 50, "version": 7}));
+    it.expect(REGISTER, imported, 42205);
+    it.ask("PUT /mode", &json!({"mode": "IMPORT"}));
+    it.expect(REGISTER, imported, 50);
+    it.expect(REGISTER, imported, 50);
+    it.expect(REGISTER, &json!({"schema": "\"long\"", "id": 50}), 42205);
+    it.expect(REGISTER, &json!({"schema": "\"long\"", "id": 51, "version": 7}), 42205);
+    it.ask("PUT /mode", &json!({"mode": "READONLY"}));
+    it.expect("DELETE /subjects/s", NONE, 42205);
+    it.expect("PUT /mode", &json!({"mode": "IMPORT"}), 42205);
+    it.ask("PUT /mode/s", &json!({"mode": "READWRITE"}));
+    it.expect(REGISTER, &json!({"schema": "\"long\""}), 51);
+    it.expect("GET /subjects/s/versions", NONE, [7, 8]);
+}
+
+#[test]
+fn equivalent_texts_have_one_id() {
+    let mut it = Registry::default();
+    let loose = r#"{"fields": [{"type": {"type": "int"}, "name": "a"}, {"name": "b", "type": ["x.R"]}], "name": "x.R", "type": "record"}"#;
+    let java = r#"{"type":"record","name":"R","namespace":"x","fields":[{"name":"a","type":"int"},{"name":"b","type":["R"]}]}"#;
+    assert_eq!(it.ask(REGISTER, &json!({"schema": loose}))["schema"], java);
+    it.expect("POST /subjects/s", &json!({"schema": java}), 1);
+    for (format, texts) in [
+        (
+            "JSON",
+            [r#"{"type":"null","title":"t"}"#, r#"{"title":"t","type":"null"}"#].map(str::to_owned),
+        ),
+        ("PROTOBUF", ["int32 b = 2; int32 a = 1;", "int32 a = 1; int32 b = 2;"].map(proto)),
+    ] {
+        let (mut it, [first, second]) =
+            (Registry::default(), texts.map(|text| json!({"schemaType": format, "schema": text})));
+        it.expect(REGISTER, &first, 1);
+        it.expect("POST /subjects/s", &second, 40403);
+        it.expect("POST /subjects/s?normalize=true", &second, 1);
+    }
+}
+
+#[test]
+fn a_descriptor_survives_conversion_to_text() {
+    for text in [
+        r#"package a.b; import "confluent/meta.proto"; import "confluent/type/decimal.proto";
+           option java_package = "x\"ü"; option optimize_for = SPEED;
+           message M { message A {} map<string, A> m = 1; message B {} optional int32 o = 2 [json_name = "p"];
+             oneof k { confluent.type.Decimal d = 4 [(confluent.field_meta) = { tags: ["a", "b"] params: { key: "k" value: "v" } }]; }
+             reserved 9 to max; reserved "z"; enum E { Z = 0; N = -1 [deprecated = true]; reserved 5; } }"#,
+        r#"message M { required bytes b = 1 [default = "\0\""]; optional string s = 2 [default = "\n"];
+             repeated group G = 3 { optional float f = 1 [default = -inf]; } extensions 10 to 20; }
+           extend M { optional int32 an_extension = 10; }"#,
+    ] {
+        let serialize = "POST /subjects/s/versions?format=serialized";
+        let mut it = Registry::default();
+        let response = it.ask(serialize, &json!({"schemaType": "PROTOBUF", "schema": proto(text)}));
+        assert_eq!(response["id"], 1, "{response}");
+        let descriptor = json!({"schemaType": "PROTOBUF", "schema": response["schema"]});
+        it.expect("POST /subjects/s", &descriptor, 1);
+        assert_eq!(Registry::default().ask(serialize, &descriptor), response);
+    }
+    // Java's serializer spells out map entries.
+    let entry = "message M { repeated AEntry a = 1; message AEntry { option map_entry = true; string key = 1; int32 value = 2; } }";
+    let mut it = Registry::default();
+    for text in [entry, "map<string, int32> a = 1;"] {
+        it.expect(REGISTER, &json!({"schemaType": "PROTOBUF", "schema": proto(text)}), 1);
+    }
+}
+
+#[test]
+fn bad_requests_get_their_codes() {
+    let mut it = Registry::default();
+    it.expect(REGISTER, NONE, 400);
+    it.expect(REGISTER, &json!({"schema": "{"}), 42201);
+    it.expect(REGISTER, &avro(r#"{"name":"a","type":"int","default":"x"}"#), 42201);
+    it.expect(REGISTER, &json!({"schema": "\"int\"", "ruleSet": {"domainRules": [{}]}}), 42201);
+    it.expect("POST /subjects/%0A/versions", &avro(""), 42208);
+    it.expect("PUT /config", &json!({"compatibility": "SIDEWAYS"}), 42203);
+    it.expect("PUT /mode", &json!({"mode": "x"}), 42204);
+    it.expect("GET /config/s", NONE, 40408);
+    it.expect(
+        "GET /config/s?defaultToGlobal=true",
+        NONE,
+        json!({"compatibilityLevel": "BACKWARD"}),
+    );
+    it.expect(
+        REGISTER,
+        &json!({"schema": json!({"type": "int", "doc": "x".repeat(20_000)}).to_string()}),
+        1,
+    );
+    assert_contains(&it.ask(REGISTER, &json!({"schema": "\"long\""})).to_string(), "full");
+}
