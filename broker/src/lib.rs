@@ -25,6 +25,7 @@ mod peer;
 mod previous_broker_epoch;
 mod quorum;
 mod readiness;
+mod registry;
 mod replica_manager;
 mod replication;
 mod router;

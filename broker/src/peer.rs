@@ -21,6 +21,7 @@ pub(crate) enum Purpose {
     Quorum,
     MetadataFetch,
     GroupLag,
+    SchemaRegistry,
     /// Share state, dead letters and lag.
     ShareGroups,
     /// Transaction markers and partition verification.
@@ -55,6 +56,7 @@ impl PeerConnector {
             Purpose::MetadataFetch => format!("klamm-observer-{node}"),
             Purpose::Transactions => format!("broker-{node}-txn"),
             Purpose::ShareGroups => format!("broker-{node}-share"),
+            Purpose::SchemaRegistry => format!("broker-{node}-schemas"),
             Purpose::GroupLag => format!("broker-{node}-lag"),
         };
         let result =

@@ -227,6 +227,8 @@ codes! {
     AlterPartitionResponse { [] [topics partitions] }
     AllocateProducerIdsResponse { [] }
     CommitTierResponse { [] no_throttle_time }
+    FetchSchemasResponse { [] no_throttle_time }
+    SchemaRegistryResponse { [] no_throttle_time }
 }
 
 impl Codes for wire::AddPartitionsToTxnResponse {

@@ -13,6 +13,7 @@ mod group;
 mod maintenance;
 mod offsets;
 mod pipeline;
+mod schemas;
 mod security;
 mod settings;
 mod share;
@@ -131,6 +132,7 @@ switchboard! {
         AlterReplicaLogDirs => topics::alter_replica_log_dirs,
         ValidateConfig => maintenance::validate_config,
         WatchMetadata => maintenance::watch_metadata,
+        SchemaRegistry => schemas::schema_registry,
     }
     controller {
         CreateTopics => topics::create_topics,
@@ -167,6 +169,7 @@ switchboard! {
         AlterPartition => cluster::alter_partition,
         AllocateProducerIds => cluster::allocate_producer_ids,
         CommitTier => cluster::commit_tier,
+        FetchSchemas => schemas::fetch_schemas,
         ReadShareGroupState => share::read_share_group_state,
         WriteShareGroupState => share::write_share_group_state,
     }

@@ -115,7 +115,7 @@ fn authenticate(call: &RequestContext) -> Result<(), Reply> {
 }
 
 /// Only controller APIs may be forwarded. Inter-broker APIs need an internal listener. So do private ones, unless ACLs
-/// protect them.
+/// protect them. The schema registry is for all clients.
 fn check_listener(call: &RequestContext) -> Result<(), Reply> {
     let (key, context) = (call.key, &call.context);
     if context.is_forwarded && !CONTROLLER.contains(&key) {
@@ -124,7 +124,8 @@ fn check_listener(call: &RequestContext) -> Result<(), Reply> {
     let config = &call.node().security.config;
     let is_protected = config.has_authorizer()
         && (!config.allow_by_default || context.session.privilege() != Privilege::Acls);
-    if (BETWEEN_BROKERS.contains(&key) || (key.is_private() && !is_protected))
+    if (BETWEEN_BROKERS.contains(&key)
+        || (key.is_private() && !is_protected && key != ApiKey::SchemaRegistry))
         && !context.is_internal()
     {
         let reason = format!("{} is not available on listener {}", key.name(), context.listener);

@@ -4,6 +4,7 @@ mod broker_lifecycle;
 mod channel;
 mod controlled_shutdown;
 mod producer_ids;
+mod topic_creation;
 
 pub(crate) use broker_lifecycle::{BrokerLifecycle, RegistrationInfo, join, stay};
 pub(crate) use channel::{AskError, ControllerChannel};

@@ -155,6 +155,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             | Refused::Missing(_)
             | Refused::StorageLimit { .. }
             | Refused::Unverified(_)
+            | Refused::Unvalidated(_)
             | Refused::Copy => Unavailable::NotCoordinator,
         })
     }

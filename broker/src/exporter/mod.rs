@@ -20,6 +20,7 @@ use crate::metrics::Metrics;
 use crate::net::ConnectionQuotas;
 use crate::node::Node;
 use crate::readiness::Readiness;
+use crate::registry::Registry;
 use crate::replica_manager::Throttles;
 use crate::router::Router;
 use crate::shard::Shard;
@@ -44,6 +45,7 @@ pub(crate) struct Exporter {
     pub(crate) fetch_memory: Allowance,
     pub(crate) group_memory: Allowance,
     pub(crate) transaction_memory: Allowance,
+    pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) groups: Groups,
 }
 

@@ -580,6 +580,9 @@ pub(crate) enum Refused {
     /// The transaction coordinator did not confirm that the partition is part of the transaction.
     #[error("cannot verify the transaction: {}", .0.name())]
     Unverified(ErrorCode),
+    /// The schema registry cannot validate the batch at present.
+    #[error("the schema registry cannot validate the batch: {0}")]
+    Unvalidated(String),
     /// The cluster is a read-only copy.
     #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
     Copy,
@@ -600,7 +603,7 @@ impl KafkaCode for Refused {
             // As in Kafka: not all producers retry a coordinator's errors in a Produce response.
             Self::Unverified(code) if code.is_retriable() => ErrorCode::NotEnoughReplicas,
             Self::Unverified(code) => *code,
-            Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            Self::NotEnoughReplicas { .. } | Self::Unvalidated(_) => ErrorCode::NotEnoughReplicas,
         }
     }
 }

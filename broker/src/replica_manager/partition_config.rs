@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::{ReplicaSelector, TopicConfig};
 use engine::TopicId;
 use engine::metadata::TRANSACTION_STATE;
-use engine::metadata::{Resource, Topic, is_internal};
+use engine::metadata::{Resource, SCHEMA_REGISTRY, Topic, is_internal};
 
 use super::ReplicaManager;
 use crate::ids::PartitionId;
@@ -75,6 +75,10 @@ fn resolved(state: &State, topic: &Topic) -> TopicConfig {
     let mut overrides = state.image.config(&Resource::Topic(Arc::clone(&topic.name)));
     let has_bucket = state.settings.broker.tier_bucket.is_some();
     let may_copy = state.image.check_tiers().is_ok() && !state.image.is_copy();
+    if &*topic.name == SCHEMA_REGISTRY {
+        // Retention must never remove a schema, however the topic was created.
+        Arc::make_mut(&mut overrides).insert("cleanup.policy".to_owned(), "compact".to_owned());
+    }
     if &*topic.name == TRANSACTION_STATE {
         // Restored producer epochs could be older than those in the partitions, which would reject their producers.
         Arc::make_mut(&mut overrides)

@@ -3,6 +3,7 @@
 //! The authorization rule of each API is in `api/authorize`.
 
 mod audit;
+mod http;
 mod listener;
 mod oauth;
 mod quotas;

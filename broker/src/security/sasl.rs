@@ -152,7 +152,12 @@ impl Attempt<'_> {
     fn verifier(&mut self, mechanism: Mechanism, user: &str) -> Result<(Verifier, Stored), Error> {
         let listener = &self.session.listener;
         self.user = Some(user.to_owned());
-        if let Some(verifier) = listener.static_users.get(&(mechanism, user.to_owned())) {
+        // HTTP Basic authentication checks a password even if the listener has only SCRAM.
+        let is_enabled = listener.mechanisms.contains(&mechanism);
+        let mut usable = listener.mechanisms.iter().filter(|it| **it == mechanism || !is_enabled);
+        if let Some(verifier) =
+            usable.find_map(|it| listener.static_users.get(&(*it, user.to_owned())))
+        {
             return Ok((verifier.clone(), None));
         }
         self.is_conclusive = self.image.is_some();

@@ -53,18 +53,8 @@ pub(super) async fn establish(
         let (mut stream, transport) = handshake(node, session, stream).await?;
         if listener.settings.protocol.sasl {
             log_in(node, context, &mut stream).await?;
-        } else if let Transport::ClientCertificate(peer) = &transport {
-            let user = listener
-                .mapping
-                .apply(&peer.certificate.subject)
-                .map_err(|error| reject(node, session, &error.to_string()))?;
-            if user.len() > NAME_BYTES_MAX {
-                return Err(reject(node, session, "the user name is too long"));
-            }
-            listener.logins.fetch_add(1, Ordering::Relaxed);
-            session.set_identity(security.identity(listener, &user));
         } else {
-            session.set_identity(security.identity(listener, ANONYMOUS));
+            identify(node, session, &transport)?;
         }
         Ok((stream, transport))
     };
@@ -78,7 +68,26 @@ pub(super) async fn establish(
     }
 }
 
-async fn handshake(
+/// Identifies a client of a listener without SASL by its certificate, if it has one.
+pub(super) fn identify(node: &Node, session: &Session, transport: &Transport) -> Result<(), End> {
+    let (security, listener) = (&node.security, &session.listener);
+    if let Transport::ClientCertificate(peer) = transport {
+        let user = listener
+            .mapping
+            .apply(&peer.certificate.subject)
+            .map_err(|error| reject(node, session, &error.to_string()))?;
+        if user.len() > NAME_BYTES_MAX {
+            return Err(reject(node, session, "the user name is too long"));
+        }
+        listener.logins.fetch_add(1, Ordering::Relaxed);
+        session.set_identity(security.identity(listener, &user));
+    } else {
+        session.set_identity(security.identity(listener, ANONYMOUS));
+    }
+    Ok(())
+}
+
+pub(super) async fn handshake(
     node: &Node,
     session: &Session,
     stream: Box<dyn Stream>,

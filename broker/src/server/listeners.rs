@@ -69,13 +69,23 @@ pub(crate) fn bind_http(
     world: &World,
     broker: &BrokerConfig,
 ) -> Result<Option<Box<dyn world::Listener>>, StartError> {
-    let address = broker.http_listener.trim();
+    bind_optional(world, broker, "klamm.http.listener", &broker.http_listener)
+}
+
+/// Binds the `host:port` of the setting `key`, unless it is empty.
+pub(super) fn bind_optional(
+    world: &World,
+    broker: &BrokerConfig,
+    key: &str,
+    address: &str,
+) -> Result<Option<Box<dyn world::Listener>>, StartError> {
+    let address = address.trim();
     if address.is_empty() {
         return Ok(None);
     }
     let listener: Listener =
         format!("HTTP://{address}").parse().map_err(|_| ConfigError::Invalid {
-            key: "klamm.http.listener".to_owned(),
+            key: key.to_owned(),
             value: address.to_owned(),
             expected: "host:port".to_owned(),
         })?;

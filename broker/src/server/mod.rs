@@ -8,6 +8,7 @@ mod admin_http;
 mod authentication;
 mod error;
 mod listeners;
+mod registry_http;
 mod socket_server;
 mod startup;
 
@@ -59,6 +60,7 @@ pub struct Running {
     data_dir: DataDir,
     addresses: Vec<(String, SocketAddr)>,
     http_address: Option<SocketAddr>,
+    registry_address: Option<SocketAddr>,
     shards: Started,
 }
 
@@ -179,6 +181,11 @@ impl Running {
     /// Where `/metrics` and the probes are served, if anywhere.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
+    }
+
+    /// Where the schema registry's REST API is served, if anywhere.
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        self.registry_address
     }
 
     /// The cluster's id.

@@ -13,6 +13,7 @@ use world::tasks::spawn_local;
 use world::{Bucket, World};
 
 use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
+use super::registry_http::Port;
 use super::socket_server::{SocketServer, accept_on};
 use super::{Running, STARTING_STEP, StartError, admin_http, failed};
 use crate::controller::ActiveController;
@@ -30,6 +31,7 @@ use crate::node::Node;
 use crate::peer::PeerConnector;
 use crate::quorum::{Identity, Quorum, QuorumRef};
 use crate::readiness::Readiness;
+use crate::registry::{self, Registry, RegistryTasks};
 use crate::replica_manager::Checkpoints;
 use crate::security::Security;
 use crate::shard::{Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
@@ -56,6 +58,8 @@ pub(super) async fn begin(
         .map_err(StartError::Proof)?;
     let listeners = bind(&world, &broker)?;
     let http = bind_http(&world, &broker)?;
+    let registry_port = Port::bind(&world, &security, &broker)?;
+    let registry_address = registry_port.as_ref().map(Port::address);
     let shard_count = match usize::try_from(broker.num_shards) {
         Ok(0) | Err(_) => world.tasks.cores().div_ceil(2),
         Ok(count) => count,
@@ -79,7 +83,9 @@ pub(super) async fn begin(
         start_remote_storage(carrier, &tiers, &controller, &broker);
     }
 
+    let (registry, registry_tasks) = Registry::new(&node).unzip();
     let builder = ShardBuilder {
+        registry,
         checkpoints: Arc::new(Checkpoints::new(Arc::clone(&logs), replicas.clone())),
         group_memory: Allowance::new(member_budget(&node.state().settings.broker, &*world.disk)),
         transaction_memory: Allowance::new(member_budget(
@@ -100,6 +106,9 @@ pub(super) async fn begin(
         start_http(http, &builder, &server);
     }
     let (shards, waiting) = start_shards(&builder, inboxes, &server.connections);
+    if let Some(tasks) = registry_tasks {
+        start_registry(&builder, tasks, registry_port);
+    }
     let addresses = listeners.iter().map(|(name, one)| (name.clone(), one.local())).collect();
     let who = RegistrationInfo {
         directory: data_dir.directory,
@@ -127,6 +136,7 @@ pub(super) async fn begin(
         data_dir,
         addresses,
         http_address,
+        registry_address,
         shards,
     })
 }
@@ -209,6 +219,18 @@ fn start_remote_storage(
     }
 }
 
+/// Runs the schema registry on the last shard. On the control thread, its TLS handshakes would delay heartbeats.
+fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Port>) {
+    let ShardBuilder { controller, registry, shards, .. } = builder.clone();
+    let incoming = port.zip(registry).map(|(port, registry)| port.start(registry));
+    shards.shard(shards.len() - 1).send(Box::new(move |shard| {
+        tasks.spawn(shard.registry_log(), ControllerChannel::new(&controller));
+        if let Some(incoming) = incoming {
+            spawn_local(incoming.serve());
+        }
+    }));
+}
+
 /// Serves the health checks and metrics.
 fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server: &SocketServer) {
     let ShardBuilder {
@@ -224,6 +246,7 @@ fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server
         apis: Arc::clone(&server.apis),
         fetch_memory: server.apis.fetch_memory.clone(),
         groups: Groups::default(),
+        registry: builder.registry.clone(),
         transaction_memory: builder.transaction_memory.clone(),
         controller,
         logs,
@@ -319,6 +342,7 @@ async fn serve(builder: ShardBuilder) {
             node.world.clock.sleep(STARTING_STEP).await;
         }
     }
+    registry::warn_if_disabled(&node.state());
     node.lifecycle.set_ready();
     give_lease_back(&membership, &ControllerChannel::new(&controller)).await;
 }

@@ -6,6 +6,7 @@ pub(crate) mod groups;
 pub(crate) mod share;
 mod thread;
 pub(crate) mod transactions;
+pub(crate) mod validation;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use engine::session::{FetchSessions, SessionConfig};
 
 use self::share::SharePartitions;
 use self::transactions::TransactionServices;
+use self::validation::Validation;
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::coordinator::Coordinator;
@@ -27,6 +29,7 @@ use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
 use crate::memory::Allowance;
 use crate::partition::{DirtyPartitions, PartitionRef};
+use crate::registry::{self, Registry};
 use crate::replica_manager::{Checkpoints, PartitionListener, ReplicaManager, Throttles};
 use crate::replication::Replication;
 use crate::router::Router;
@@ -46,6 +49,7 @@ pub(crate) struct ShardBuilder {
     pub(crate) tiers: Arc<Tiers>,
     pub(crate) group_memory: Allowance,
     pub(crate) transaction_memory: Allowance,
+    pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) shards: Router<Shard>,
     pub(crate) replicas: Router<ReplicaManager>,
 }
@@ -93,6 +97,7 @@ impl ShardBuilder {
                 sessions: RefCell::new(FetchSessions::new(sessions)),
                 news: RefCell::default(),
                 share: SharePartitions::default(),
+                validation: self.registry.map(Validation::new),
                 router: self.shards,
                 replicas,
                 remote_log,
@@ -108,6 +113,8 @@ pub(crate) struct Shard {
     pub(crate) coordinator: Coordinator<Groups>,
     pub(crate) transactions: TransactionServices,
     pub(crate) share: SharePartitions,
+    /// `None` while the schema registry is off.
+    pub(crate) validation: Option<Rc<Validation>>,
     replication: Replication,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
@@ -123,6 +130,13 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
+    pub(crate) fn registry_log(&self) -> registry::Log {
+        registry::Log {
+            replicas: Rc::clone(&self.replicas),
+            tiers: Arc::clone(&self.remote_log.tiers),
+        }
+    }
+
     /// Runs `work` on the shard that owns a partition. Returns `None` if that shard has stopped.
     pub(crate) async fn on_owner<R: Send + 'static>(
         self: &Rc<Self>,

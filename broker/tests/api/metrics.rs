@@ -98,7 +98,7 @@ fn every_row_of_the_table_is_told() {
                     | "share_dead_letter_pending_records"
                     | "share_dead_letter_failing_seconds" => true,
                     "process_start_time_seconds" => false,
-                    _ => chapter.title == "Bucket" || !is_linux,
+                    _ => ["Bucket", "Schemas"].contains(&chapter.title) || !is_linux,
                 };
                 assert_eq!(page.contains(&head), !is_missing, "{}", metric.name);
             }

@@ -17,6 +17,7 @@ mod handovers;
 mod nearest;
 mod recover;
 mod refusals;
+mod schemas;
 mod security;
 mod share;
 mod snapshots;

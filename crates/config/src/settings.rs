@@ -137,7 +137,9 @@ impl Settings {
     /// Checks the overrides of one topic together with what it would inherit.
     pub fn validate_topic(&self, overrides: &Properties) -> Result<(), ConfigError> {
         topic::validate_topic_config(overrides)?;
-        self.topic(overrides)?.check_tiering(&self.broker)
+        let topic = self.topic(overrides)?;
+        topic.check_schemas(&self.broker)?;
+        topic.check_tiering(&self.broker)
     }
 
     /// The value of one setting of a topic with these overrides, as text; `None` is null.

@@ -105,6 +105,8 @@ pub fn privileged() -> Result<Vec<Frame>> {
     add(frames, |_| AllocateProducerIdsRequest { broker_id, ..Default::default() })?;
     add(frames, |_| CommitTierRequest { broker_id, ..Default::default() })?;
     add(frames, |_| TendTierRequest::default())?;
+    add(frames, |_| FetchSchemasRequest::default())?;
+    add(frames, |_| SchemaRegistryRequest { is_forwarded: true, ..Default::default() })?;
     add(frames, |_| ValidateConfigRequest::default())?;
     add(frames, |_| WatchMetadataRequest::default())?;
     add(frames, |_| RestartCheckRequest::default())?;

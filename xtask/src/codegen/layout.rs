@@ -8,7 +8,7 @@ use super::names::snake;
 use super::spec::{Kind, Spec};
 
 /// The folder of each API, by key. A key that is missing here stops the generator: choose a folder.
-const FOLDERS: [(&str, &[i16]); 13] = [
+const FOLDERS: [(&str, &[i16]); 14] = [
     ("data", &[0, 1, 2, 21, 23, 10_012, 10_014]),
     ("group", &[10, 11, 12, 13, 14, 15, 16, 42, 68, 69]),
     ("offsets", &[8, 9, 47, 10_000]),
@@ -22,6 +22,7 @@ const FOLDERS: [(&str, &[i16]); 13] = [
     ("upkeep", &[10_003, 10_004, 10_005, 10_006, 10_007, 10_008, 10_009, 10_010, 10_011]),
     ("share", &[76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92]),
     ("streams", &[88, 89, 93]),
+    ("schemas", &[10_015, 10_016]),
 ];
 
 /// The messages that share one file.

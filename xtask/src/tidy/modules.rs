@@ -28,6 +28,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["replica_manager"],
     &["tier"],
     &["coordinator", "log_reader", "readiness", "replication"],
+    &["registry"],
     &["shard"],
     &["api"],
     &["exporter"],

@@ -51,8 +51,19 @@ brokers!(
     BrokerHeartbeatRequest,
     AlterPartitionRequest,
     AllocateProducerIdsRequest,
-    CommitTierRequest
+    CommitTierRequest,
+    FetchSchemasRequest
 );
+
+/// The registry authorizes each subject, unless another broker has done so.
+impl Rule for wire::SchemaRegistryRequest {
+    fn authorize(&mut self, call: &RequestContext) -> Verdict<Self::Response> {
+        require(!self.is_forwarded || call.is_broker(), || Self::Response {
+            error_code: CLUSTER_DENIED,
+            ..Default::default()
+        })
+    }
+}
 
 /// APIs that need one operation on the cluster and have a top-level error code. Requests that need Alter are audited.
 macro_rules! cluster {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use engine::log::AdmitError;
-use engine::log::admit::Origin;
 use engine::metadata::is_internal;
 use engine::txn::ProducerEpoch;
 use storage::AppendError;
@@ -31,7 +30,8 @@ use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::net::Reply;
 use crate::partition::{Acks, AppendOutcome, Missing, Refused};
-use crate::shard::transactions::{self, Writer};
+use crate::shard::transactions::Writer;
+use crate::shard::validation::Produced;
 
 /// Answers name leaders from here on (KIP-951).
 const HINTS_SINCE: i16 = 10;
@@ -238,9 +238,10 @@ fn append(
     acks: i16,
 ) -> oneshot::Receiver<AppendOutcome> {
     let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-    match writer {
-        Some(writer) => transactions::append(call.shard(), target, writer, batch, acks),
-        None => call.replicas().route_append(target, batch, Origin::Client, acks),
+    let produced = Produced { id: target, writer, batch, acks };
+    match &call.shard().validation {
+        None => produced.append(call.shard()),
+        Some(validation) => validation.append(call.shard(), produced),
     }
 }
 

@@ -4,7 +4,6 @@ use engine::group::{Reply, Request, StreamsReply};
 use wire::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::super::context::RequestContext;
-use super::super::topics::auto_create;
 use super::incremental::{Failure, heartbeat};
 
 pub(crate) async fn handle(
@@ -35,7 +34,7 @@ async fn create_internal_topics(call: &RequestContext, reply: &mut StreamsReply)
         Some(denied) => Some(format!("not authorized to create {}", denied.name)),
         None => {
             call.audit_changes(|| topics.iter().map(|it| it.name.to_string()).collect());
-            let failed = auto_create::create_as_specified(call, topics).await.pop_first();
+            let failed = call.shard().channel.create_as_specified(topics).await.pop_first();
             failed.map(|(name, (_, cause))| format!("cannot create {name}: {cause}"))
         }
     };

@@ -14,6 +14,7 @@ mod groups;
 mod process;
 mod replication;
 mod requests;
+mod schemas;
 mod security;
 mod share;
 mod storage;
@@ -44,6 +45,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Consumer groups", rows: groups::ROWS },
     Section { title: "Share groups", rows: share::ROWS },
     Section { title: "Transactions", rows: transactions::ROWS },
+    Section { title: "Schemas", rows: schemas::ROWS },
     Section { title: "Storage", rows: storage::ROWS },
     Section { title: "Bucket", rows: bucket::ROWS },
     Section { title: "Process", rows: process::ROWS },

@@ -19,6 +19,7 @@ pub mod placement;
 pub mod quorum;
 pub mod quotas;
 pub mod replicas;
+pub mod schemas;
 pub mod share;
 pub mod tiers;
 pub mod topics;

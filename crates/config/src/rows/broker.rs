@@ -398,6 +398,18 @@ settings! {
         /// The `host:port` that serves `/livez`, `/readyz`, `/startupz` and `/metrics`; empty
         /// disables it.
         http_listener: String = row("klamm.http.listener", Kind::String, "127.0.0.1:9644");
+        /// Runs the schema registry. Set it on all nodes.
+        schema_registry_enable: bool = row("klamm.schema.registry.enable", Kind::Boolean, "false");
+        /// The `host:port` of the schema registry's REST API; empty disables the port.
+        schema_registry_listener: String =
+            row("klamm.schema.registry.listener", Kind::String, "127.0.0.1:8081");
+        /// The size of the schema registry in memory at which it refuses new versions.
+        schema_registry_max_bytes: i64 =
+            row("klamm.schema.registry.max.bytes", Kind::Long, "67108864").valid(Valid::AtLeast(1));
+        /// The listener whose certificates and authentication the REST API uses. Required if there
+        /// are several listeners and any of them uses TLS or SASL.
+        schema_registry_security_listener: String =
+            row("klamm.schema.registry.security.listener", Kind::String, "");
         /// The maximum number of topics with their own metric series on a broker. The rest are
         /// combined as `(others)`.
         metrics_topics_max: i32 =

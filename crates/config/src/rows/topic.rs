@@ -84,6 +84,23 @@ settings! {
         remote_copy_max_lag_ms: i64 = row("klamm.remote.copy.max.lag.ms", Kind::Long, "3600000")
             .valid(Valid::AtLeast(1))
             .aliases(&[same("klamm.remote.copy.max.lag.ms")]);
+        /// As `klamm.schema.value.subject`, for keys. Empty means `TOPIC-key`.
+        schema_key_subject: String = row("klamm.schema.key.subject", Kind::String, "");
+        /// As `klamm.schema.value.validation`, for keys.
+        schema_key_validation: String = row("klamm.schema.key.validation", Kind::String, "none")
+            .valid(Valid::OneOf(&["none", "id", "full", "json"]));
+        /// `enforce` rejects a batch with an invalid record. `audit` stores it and counts the
+        /// violation.
+        schema_validation_mode: String =
+            row("klamm.schema.validation.mode", Kind::String, "enforce")
+                .valid(Valid::OneOf(&["enforce", "audit"]));
+        /// The subject that values are validated against, or a prefix followed by `*`. Empty means
+        /// `TOPIC-value`.
+        schema_value_subject: String = row("klamm.schema.value.subject", Kind::String, "");
+        /// How values are validated. `id`: the schema id belongs to the subject. `full`: the payload
+        /// also matches that schema. `json`: plain JSON matches the subject's latest version.
+        schema_value_validation: String = row("klamm.schema.value.validation", Kind::String, "none")
+            .valid(Valid::OneOf(&["none", "id", "full", "json"]));
         /// Whether the broker decompresses each produced batch and validates its records. Turning it off saves CPU, but
         /// a faulty producer can then store a batch that blocks consumers.
         validate_compressed: bool = row("klamm.validate.compressed", Kind::Boolean, "true");
@@ -227,6 +244,32 @@ impl TopicConfig {
             None if replicas <= 1 => Durability::Fsync,
             None => Durability::Replicated,
         }
+    }
+
+    /// Checks that the requested schema validation is possible.
+    pub(crate) fn check_schemas(&self, broker: &BrokerConfig) -> Result<(), ConfigError> {
+        for (part, level, subject) in [
+            ("key", &self.schema_key_validation, &self.schema_key_subject),
+            ("value", &self.schema_value_validation, &self.schema_value_subject),
+        ] {
+            let (other, hint) = if level != "none" && !broker.schema_registry_enable {
+                (
+                    "brokers without a schema registry",
+                    "set the Cluster's spec.schemaRegistry (klamm.schema.registry.enable)",
+                )
+            } else if level == "json" && subject.ends_with('*') {
+                ("a subject prefix", "name one subject")
+            } else {
+                continue;
+            };
+            return Err(ConfigError::Conflict {
+                key: format!("klamm.schema.{part}.validation"),
+                value: level.clone(),
+                other: other.to_owned(),
+                hint: hint.to_owned(),
+            });
+        }
+        Ok(())
     }
 
     /// Checks what a topic may have with this broker's settings, as Kafka does.

@@ -13,10 +13,12 @@ use super::upkeep::Placement;
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// Where transactions keep their state.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
+/// The log of the schema registry.
+pub const SCHEMA_REGISTRY: &str = "__schema_registry";
 
 /// Whether clients are told that this topic is internal.
 pub fn is_internal(topic: &str) -> bool {
-    topic == CONSUMER_OFFSETS || topic == TRANSACTION_STATE
+    topic == CONSUMER_OFFSETS || topic == TRANSACTION_STATE || topic == SCHEMA_REGISTRY
 }
 
 /// The creation of an internal topic. Fewer replicas than the settings ask for are accepted if no more
@@ -41,6 +43,7 @@ pub fn new_internal_topic(
             broker.transaction_topic_replication_factor,
             broker.transaction_topic_segment_bytes,
         ),
+        SCHEMA_REGISTRY => (1, broker.offsets_topic_replication_factor, 32 << 20),
         other => panic!("{other} is not internal"),
     };
     let live = i16::try_from(live_brokers).unwrap_or(i16::MAX).max(1);
@@ -51,6 +54,12 @@ pub fn new_internal_topic(
         // What a group or a transaction was told is on disk before it is told.
         ("klamm.durability", "fsync".to_owned()),
     ];
+    if topic == SCHEMA_REGISTRY {
+        // A change is one batch, and reaches the bucket sooner than the records that depend on it.
+        configs.push(("max.message.bytes", (16 << 20).to_string()));
+        configs.push(("klamm.remote.copy.max.lag.ms", "1000".to_owned()));
+        configs.push(("delete.retention.ms", "86400000".to_owned()));
+    }
     let min_isr = broker.transaction_topic_min_isr;
     if topic == TRANSACTION_STATE && min_isr < replication_factor.min(live).into() {
         configs.push(("min.insync.replicas", min_isr.to_string()));
@@ -69,7 +78,7 @@ pub fn new_internal_topic(
 /// have none of it.
 pub fn internal_topics_lack_replicas(image: &Image, broker: &BrokerConfig) -> bool {
     let live = image.live_brokers().count();
-    [CONSUMER_OFFSETS, TRANSACTION_STATE].into_iter().any(|name| {
+    [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY].into_iter().any(|name| {
         let wanted = replicas_wanted(name, broker).min(live);
         let lacks = |partition: &Partition| lacks_replicas(partition, wanted);
         image.topic(name).is_some_and(|topic| topic.partitions.iter().any(lacks))
@@ -82,7 +91,7 @@ fn lacks_replicas(partition: &Partition, wanted: usize) -> bool {
 
 fn replicas_wanted(topic: &str, broker: &BrokerConfig) -> usize {
     let wanted = match topic {
-        CONSUMER_OFFSETS => broker.offsets_topic_replication_factor,
+        CONSUMER_OFFSETS | SCHEMA_REGISTRY => broker.offsets_topic_replication_factor,
         _ => broker.transaction_topic_replication_factor,
     };
     usize::try_from(wanted).expect("the setting is at least 1")
@@ -97,7 +106,7 @@ impl Controller<'_> {
             return Decision { records, reply: () };
         }
         let mut placement = Placement::of(self);
-        for name in [CONSUMER_OFFSETS, TRANSACTION_STATE] {
+        for name in [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMA_REGISTRY] {
             let Some(topic) = self.image.topic(name) else { continue };
             let wanted = replicas_wanted(name, &self.settings.broker);
             let partitions = (0..).zip(&topic.partitions);

@@ -53,8 +53,8 @@ pub use health::{PartitionChanges, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};
 pub use image::{Broker, Drain, Image, Lease, Partition, Topic, TopicChange};
 pub use internal::{
-    CONSUMER_OFFSETS, TRANSACTION_STATE, internal_topics_lack_replicas, is_internal,
-    new_internal_topic,
+    CONSUMER_OFFSETS, SCHEMA_REGISTRY, TRANSACTION_STATE, internal_topics_lack_replicas,
+    is_internal, new_internal_topic,
 };
 pub use lives::{Life, Remains, RestoreError, RestoredTopic, has_skipped};
 pub use names::{TopicNameError, check_topic_name, topic_names_collide};

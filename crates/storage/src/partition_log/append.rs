@@ -218,7 +218,7 @@ impl PartitionLog {
     }
 
     /// The log's end once the queue is written.
-    pub(super) fn queued_end(&self) -> Offset {
+    pub fn queued_end(&self) -> Offset {
         self.queue.last().map_or(self.state.end(), |last| last.header.next_offset())
     }
 

@@ -762,6 +762,10 @@ pub(crate) const TWINS: &[Twins] = &[
         theirs: Some(theirs::<kafka_protocol::messages::VoteResponse>()),
         java: Some("org.apache.kafka.common.message.VoteResponseData"),
     },
+    Twins { ours: ours::<wire::FetchSchemasRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::FetchSchemasResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::SchemaRegistryRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::SchemaRegistryResponse>(), theirs: None, java: None },
     Twins {
         ours: ours::<wire::AlterUserScramCredentialsRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::AlterUserScramCredentialsRequest>()),

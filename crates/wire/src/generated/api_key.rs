@@ -216,6 +216,10 @@ pub enum ApiKey {
     CommitTier = 10013,
     /// `TendTier`, version 0.
     TendTier = 10014,
+    /// `SchemaRegistry`, version 0.
+    SchemaRegistry = 10015,
+    /// `FetchSchemas`, version 0.
+    FetchSchemas = 10016,
 }
 
 /// What the specifications say of one API.
@@ -337,6 +341,8 @@ impl ApiKey {
         Self::ListTimestamps,
         Self::CommitTier,
         Self::TendTier,
+        Self::SchemaRegistry,
+        Self::FetchSchemas,
     ];
 
     pub(crate) const fn facts(self) -> Facts {
@@ -1074,6 +1080,20 @@ impl ApiKey {
             },
             Self::TendTier => Facts {
                 name: "TendTier",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::SchemaRegistry => Facts {
+                name: "SchemaRegistry",
+                first: 0,
+                last: 0,
+                latest_unstable: false,
+                flexible_from: 0,
+            },
+            Self::FetchSchemas => Facts {
+                name: "FetchSchemas",
                 first: 0,
                 last: 0,
                 latest_unstable: false,

@@ -10,7 +10,7 @@ use super::{Life, RestoreError};
 use crate::ids::LeaderEpoch;
 use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::image::{Image, Partition, Topic};
-use crate::metadata::internal::is_internal;
+use crate::metadata::internal::{SCHEMA_REGISTRY, is_internal};
 use crate::metadata::record::{Record, Resource};
 
 impl Controller<'_> {
@@ -32,7 +32,8 @@ impl Controller<'_> {
         if !self.image.is_copy() {
             records.push(Record::Life { life: Some(Life::OF_A_COPY) });
         }
-        let is_shown = |topic: &&Arc<Topic>| !is_internal(&topic.name);
+        let is_shown =
+            |topic: &&Arc<Topic>| !is_internal(&topic.name) || &*topic.name == SCHEMA_REGISTRY;
         let known = self.image.topics().filter(is_shown);
         let gone = known.filter(|topic| of.topic_by_id(topic.id).is_none());
         records.extend(gone.map(|topic| Record::RemoveTopic { id: topic.id }));

@@ -1,0 +1,28 @@
+//! Answers ApiKey 10016, FetchSchemas: another broker follows the registry's log.
+
+use wire::{ErrorCode, FetchSchemasRequest, FetchSchemasResponse};
+
+use super::super::context::RequestContext;
+use crate::registry::Position;
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: FetchSchemasRequest,
+) -> FetchSchemasResponse {
+    let from =
+        Position { topic: request.topic_id, epoch: request.leader_epoch, offset: request.offset };
+    let read = match call.node().lifecycle.is_serving() {
+        true => call.shard().registry_log().read(from).await,
+        false => Err("the broker is starting".to_owned()),
+    };
+    match read {
+        Ok((batches, end_offset)) => {
+            FetchSchemasResponse { batches, end_offset, ..Default::default() }
+        }
+        Err(reason) => FetchSchemasResponse {
+            error_code: ErrorCode::LeaderNotAvailable.number(),
+            error_message: reason.into(),
+            ..Default::default()
+        },
+    }
+}

@@ -1,0 +1,28 @@
+//! Answers ApiKey 10015, SchemaRegistry: a REST request over a Kafka connection, from the CLI, the operator or
+//! another broker.
+
+use schemas::registry::{ApiError, Request, Response};
+use wire::{SchemaRegistryRequest, SchemaRegistryResponse};
+
+use super::super::context::RequestContext;
+
+const DISABLED: &str = "The schema registry is not enabled; hint: set the Cluster's \
+                        spec.schemaRegistry (klamm.schema.registry.enable)";
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: SchemaRegistryRequest,
+) -> SchemaRegistryResponse {
+    let SchemaRegistryRequest { method, target, body, is_forwarded, .. } = request;
+    let request =
+        || Request { method: method.to_string(), target: target.to_string(), body: body.to_vec() };
+    let Response { status, body } = match call.shard().validation.as_ref().map(|it| &it.registry) {
+        None => ApiError::new(501, DISABLED).into(),
+        Some(_) if body.len() + target.len() > Request::BODY_BYTES_MAX => {
+            ApiError::too_large().into()
+        }
+        Some(registry) if is_forwarded => registry.serve_forwarded(request()).await,
+        Some(registry) => registry.serve(&call.context.session, request()).await,
+    };
+    SchemaRegistryResponse { status: status.cast_signed(), body: body.into(), ..Default::default() }
+}

@@ -1,0 +1,73 @@
+//! Authorizes subjects with topic ACLs, because Kafka's ACL APIs have no resource type for them.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use engine::security::{Acls, Requester};
+use schemas::registry::{Action, Request};
+use wire::ApiKey;
+use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+use crate::node::Node;
+use crate::security::{Privilege, Session};
+
+/// A client and the ACLs that apply to it.
+#[derive(Clone)]
+pub(super) struct Access {
+    acls: Arc<Acls>,
+    principal: Arc<str>,
+    address: IpAddr,
+    allow_by_default: bool,
+}
+
+impl Access {
+    /// Returns `None` if the client is unrestricted.
+    pub(super) fn of(node: &Node, session: &Session) -> Option<Self> {
+        (session.privilege() == Privilege::Acls).then(|| Self {
+            acls: Arc::clone(&node.state().image.security().acls),
+            principal: session.identity().principal,
+            address: session.address.ip(),
+            allow_by_default: node.security.config.allow_by_default,
+        })
+    }
+
+    pub(super) fn allows(&self, action: Action, subject: Option<&str>) -> bool {
+        let requester = Requester {
+            principal: &self.principal,
+            address: self.address,
+            allow_by_default: self.allow_by_default,
+        };
+        let (operation, kind, name) = required(action, subject);
+        self.acls.allows(&requester, operation, kind, &name)
+    }
+}
+
+fn required(action: Action, subject: Option<&str>) -> (Operation, ResourceType, String) {
+    let operation = match action {
+        Action::Read => Operation::Describe,
+        Action::Write => Operation::Write,
+        Action::Delete => Operation::Delete,
+        Action::Configure => Operation::AlterConfigs,
+    };
+    let Some(subject) = subject else {
+        return (operation, ResourceType::Cluster, CLUSTER_NAME.to_owned());
+    };
+    let topic = subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject);
+    // Protobuf serializers use import paths as subjects, and a topic name cannot contain a slash.
+    (operation, ResourceType::Topic, topic.replace('/', "."))
+}
+
+pub(super) fn audit_denial(node: &Node, session: &Session, action: Action, subject: Option<&str>) {
+    let (operation, kind, name) = required(action, subject);
+    node.security.audit.denied(session, ApiKey::SchemaRegistry, operation, kind, &name);
+}
+
+pub(super) fn audit_change(node: &Node, session: &Session, request: &Request) {
+    if node.security.audit.logs_changes {
+        node.security.audit.change(
+            session,
+            ApiKey::SchemaRegistry,
+            &format!("{} {}", request.method, request.target),
+        );
+    }
+}

@@ -1,0 +1,147 @@
+//! Keeps the snapshot up to date: once a second, and whenever a request needs the latest state.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::metadata::SCHEMA_REGISTRY;
+use engine::{BrokerId, Offset};
+use schemas::registry::State;
+use tokio::sync::mpsc;
+use wire::FetchSchemasRequest;
+use wire::record::{Batches, Limits};
+use world::tasks::{Pool, blocking};
+
+use super::log::{self, LeaderConnection, Log, Position};
+use super::{Available, QUEUE_MAX, Registry, Snapshot, SyncRequest};
+use crate::controller_client::ControllerChannel;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// An older snapshot is rebuilt, because compaction may have removed tombstones that it has not seen.
+const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3600);
+
+pub(super) async fn run(
+    registry: Arc<Registry>,
+    log: Rc<Log>,
+    controller: ControllerChannel,
+    mut requests: mpsc::Receiver<SyncRequest>,
+) {
+    let node = Arc::clone(&registry.node);
+    let mut follower = Follower {
+        registry,
+        log,
+        controller,
+        connection: LeaderConnection::default(),
+        synced_at: Duration::ZERO,
+    };
+    loop {
+        let mut waiting = Vec::new();
+        tokio::select! {
+            biased;
+            _ = requests.recv_many(&mut waiting, QUEUE_MAX) => {}
+            () = node.world.clock.sleep(POLL_INTERVAL) => {}
+        }
+        let result = follower.catch_up(!waiting.is_empty()).await;
+        for reply in waiting {
+            let _ = reply.send(result.clone());
+        }
+    }
+}
+
+struct Follower {
+    registry: Arc<Registry>,
+    log: Rc<Log>,
+    controller: ControllerChannel,
+    connection: LeaderConnection,
+    synced_at: Duration,
+}
+
+impl Follower {
+    async fn catch_up(&mut self, is_requested: bool) -> Available<()> {
+        let node = Arc::clone(&self.registry.node);
+        if !node.lifecycle.is_serving() {
+            return Err("the broker is starting".to_owned());
+        }
+        if node.state().image.topic(SCHEMA_REGISTRY).is_none() {
+            self.publish(Snapshot::default());
+            if !is_requested || node.state().image.is_copy() {
+                return Ok(());
+            }
+            let mut failed =
+                self.controller.create_topics(&node.state(), [SCHEMA_REGISTRY.to_owned()]).await;
+            if let Some((_, (_, reason))) = failed.pop_first() {
+                return Err(format!("cannot create {SCHEMA_REGISTRY}: {reason}"));
+            }
+        }
+        let ((leader, start), known, now) =
+            (log::leader(&node)?, self.registry.snapshot(), node.now().tick);
+        // Another leader's log differs after an unclean election, so it is read from the start.
+        let (mut state, mut position) = match known.position {
+            Some(at)
+                if start == (Position { offset: 0, ..at })
+                    && now < self.synced_at + SNAPSHOT_AGE_MAX =>
+            {
+                (known.state.clone(), at)
+            }
+            _ => (State::default(), start),
+        };
+        let (mut batches, end) = self.fetch(leader, position).await?;
+        while position.offset < end {
+            let apply = move || {
+                replay(&mut state, &batches)
+                    .map(|next| (state, next))
+                    .map_err(|error| format!("cannot read its log: {error}"))
+            };
+            (state, position.offset) = blocking(&*node.world.tasks, Pool::Read, apply).await?;
+            batches = if position.offset < end {
+                self.fetch(leader, position).await?.0
+            } else {
+                Bytes::new()
+            };
+        }
+        self.publish(Snapshot { state, position: Some(position) });
+        self.synced_at = now;
+        Ok(())
+    }
+
+    async fn fetch(&mut self, leader: BrokerId, from: Position) -> Available<(Bytes, Offset)> {
+        let node = &self.registry.node;
+        if leader == node.id {
+            return self.log.read(from).await;
+        }
+        let request = FetchSchemasRequest {
+            topic_id: from.topic,
+            leader_epoch: from.epoch,
+            offset: from.offset,
+            ..Default::default()
+        };
+        let response = self.connection.ask(node, leader, &request).await?;
+        match response.error_code {
+            0 => Ok((response.batches, response.end_offset)),
+            code => {
+                Err(format!("broker {leader} returned error {code}: {}", response.error_message))
+            }
+        }
+    }
+
+    fn publish(&self, snapshot: Snapshot) {
+        *self.registry.snapshot.lock().expect("no panic while it is held") = Arc::new(snapshot);
+    }
+}
+
+/// Returns the next offset. An unreadable record is not skipped, because its id could then be assigned again.
+fn replay(state: &mut State, batches: &[u8]) -> Result<Offset, Box<dyn std::error::Error>> {
+    let mut next = None;
+    for batch in Batches::new(batches) {
+        let batch = batch?;
+        for record in &batch.records(Limits::default())? {
+            let record = record?;
+            state
+                .apply(record.key.unwrap_or_default(), record.value)
+                .map_err(|error| format!("offset {}: {error}", record.offset))?;
+        }
+        next = Some(batch.header().next_offset());
+    }
+    Ok(next.ok_or("records are missing")?)
+}

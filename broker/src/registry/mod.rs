@@ -1,0 +1,233 @@
+//! The schema registry's replica on this broker (ADR 0024). `crates/schemas` makes the decisions.
+//!
+//! Every broker follows the single partition of `__schema_registry` and serves reads from memory. Changes are
+//! forwarded to the partition's leader.
+
+mod access;
+mod follower;
+mod log;
+mod validation;
+mod writer;
+
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use schemas::registry::{ApiError, Context, Decision, Request, Response, State, ValidatorCache};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use world::tasks::{Pool, blocking, spawn_local};
+
+use self::access::Access;
+pub(crate) use self::log::{Log, Position};
+pub(crate) use self::validation::{Policy, Verdict, Violations, warn_if_disabled};
+use crate::controller_client::ControllerChannel;
+use crate::node::Node;
+use crate::security::Session;
+
+/// Requests that may wait for the follower, and for the writer. Further ones wait to be queued.
+const QUEUE_MAX: usize = 64;
+/// How long a request is retried while the log is unavailable.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a read waits for the latest state.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// REST requests that are processed at once. The pool's other threads are left for validation.
+const DECISIONS_MAX: usize = 2;
+
+/// The error says why the log is unavailable.
+type Available<T> = Result<T, String>;
+type SyncRequest = oneshot::Sender<Available<()>>;
+
+/// The registry as of a position in its log.
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) state: State,
+    /// `None` until the log has been read.
+    position: Option<Position>,
+}
+
+/// Shared by all shards.
+pub(crate) struct Registry {
+    pub(crate) node: Arc<Node>,
+    /// Responses with a 2xx, 4xx and 5xx status.
+    pub(crate) responses: [AtomicU64; 3],
+    pub(crate) violations: Violations,
+    snapshot: Mutex<Arc<Snapshot>>,
+    validators: ValidatorCache,
+    decisions: Arc<Semaphore>,
+    syncs: mpsc::Sender<SyncRequest>,
+    writes: mpsc::Sender<writer::Write>,
+}
+
+/// The tasks of a [`Registry`], which run on one shard.
+pub(crate) struct RegistryTasks {
+    registry: Arc<Registry>,
+    syncs: mpsc::Receiver<SyncRequest>,
+    writes: mpsc::Receiver<writer::Write>,
+}
+
+impl RegistryTasks {
+    pub(crate) fn spawn(self, log: Log, controller: ControllerChannel) {
+        let log = Rc::new(log);
+        spawn_local(follower::run(
+            Arc::clone(&self.registry),
+            Rc::clone(&log),
+            controller,
+            self.syncs,
+        ));
+        spawn_local(writer::run(self.registry, log, self.writes));
+    }
+}
+
+impl Registry {
+    /// Returns `None` if this node runs no registry.
+    pub(crate) fn new(node: &Arc<Node>) -> Option<(Arc<Self>, RegistryTasks)> {
+        let broker = &node.state().settings.broker;
+        if !broker.schema_registry_enable || broker.is_controller_only() {
+            return None;
+        }
+        let (syncs, writes) = (mpsc::channel(QUEUE_MAX), mpsc::channel(QUEUE_MAX));
+        let registry = Arc::new(Self {
+            node: Arc::clone(node),
+            responses: Default::default(),
+            violations: Violations::default(),
+            snapshot: Mutex::default(),
+            validators: ValidatorCache::default(),
+            decisions: Arc::new(Semaphore::new(DECISIONS_MAX)),
+            syncs: syncs.0,
+            writes: writes.0,
+        });
+        Some((Arc::clone(&registry), RegistryTasks { registry, syncs: syncs.1, writes: writes.1 }))
+    }
+
+    pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.snapshot.lock().expect("no panic while it is held"))
+    }
+
+    /// Handles a client's request.
+    pub(crate) async fn serve(&self, session: &Session, request: Request) -> Response {
+        let (request, clock) = (Arc::new(request), &self.node.world.clock);
+        let deadline = clock.tick() + REQUEST_TIMEOUT;
+        let response = loop {
+            match self.attempt(session, &request).await {
+                Ok(response) => break response,
+                Err(reason) if clock.tick() >= deadline => {
+                    break ApiError::unavailable(&reason).into();
+                }
+                Err(_) => clock.sleep(RETRY_PAUSE).await,
+            }
+        };
+        self.responses[usize::from(response.status >= 400) + usize::from(response.status >= 500)]
+            .fetch_add(1, Ordering::Relaxed);
+        response
+    }
+
+    /// Handles a change that another broker has authorized.
+    pub(crate) async fn serve_forwarded(&self, request: Request) -> Response {
+        self.write(Arc::new(request), None)
+            .await
+            .unwrap_or_else(|reason| ApiError::unavailable(&reason).into())
+    }
+
+    async fn attempt(&self, session: &Session, request: &Arc<Request>) -> Available<Response> {
+        if !self.node.lifecycle.is_serving() {
+            return Err("the broker is starting".to_owned());
+        }
+        let access = Access::of(&self.node, session);
+        if request.is_immutable() {
+            let (_, Decision { response, .. }) = self.decide(access.clone(), request).await;
+            if response.status == 200 {
+                return Ok(response);
+            }
+        }
+        let synced = self.sync().await;
+        let (position, decision) = self.decide(access, request).await;
+        if let Some((action, subject)) = &decision.denied {
+            access::audit_denial(&self.node, session, *action, subject.as_deref());
+            return Ok(decision.response);
+        }
+        if decision.records.is_empty() {
+            // During an outage, what is known is still served, but nothing is reported as missing or changed.
+            let is_known = position.is_some()
+                && decision.response.status == 200
+                && matches!(&*request.method, "GET" | "POST");
+            return if is_known {
+                Ok(decision.response)
+            } else {
+                synced.map(|()| decision.response)
+            };
+        }
+        synced?;
+        if self.node.state().image.is_copy() {
+            return Ok(ApiError::not_permitted("This cluster is a read-only copy").into());
+        }
+        access::audit_change(&self.node, session, request);
+        match self.write(Arc::clone(request), Some((position, decision))).await {
+            // A repeated deletion of the latest version would delete another one.
+            Err(reason) if request.method == "DELETE" => Ok(ApiError::unavailable(&reason).into()),
+            result => result,
+        }
+    }
+
+    /// Runs a request against the current snapshot, and returns that snapshot's position.
+    async fn decide(
+        &self,
+        access: Option<Access>,
+        request: &Arc<Request>,
+    ) -> (Option<Position>, Decision) {
+        let permit = Arc::clone(&self.decisions).acquire_owned().await;
+        let (snapshot, cluster, request) =
+            (self.snapshot(), self.node.state(), Arc::clone(request));
+        let work = move || {
+            let _permit = permit;
+            let context = Context {
+                allows: &|action, subject| {
+                    access.as_ref().is_none_or(|it| it.allows(action, subject))
+                },
+                bytes_max: usize::try_from(cluster.settings.broker.schema_registry_max_bytes)
+                    .unwrap_or(usize::MAX),
+                restores: cluster.image.life().map_or(0, |life| life.number.saturating_sub(1)),
+            };
+            (snapshot.position, schemas::registry::decide(&snapshot.state, &context, &request))
+        };
+        blocking(&*self.node.world.tasks, Pool::Schemas, work).await
+    }
+
+    /// Waits until the snapshot has every change that was acknowledged before this call.
+    async fn sync(&self) -> Available<()> {
+        self.submit(&self.syncs, |reply| reply, SYNC_TIMEOUT).await
+    }
+
+    async fn write(
+        &self,
+        request: Arc<Request>,
+        decided: Option<(Option<Position>, Decision)>,
+    ) -> Available<Response> {
+        self.submit(
+            &self.writes,
+            |reply| writer::Write { request, decided, reply },
+            REQUEST_TIMEOUT,
+        )
+        .await
+    }
+
+    async fn submit<M, T>(
+        &self,
+        queue: &mpsc::Sender<M>,
+        message: impl FnOnce(oneshot::Sender<Available<T>>) -> M,
+        timeout: Duration,
+    ) -> Available<T> {
+        let (sender, receiver) = oneshot::channel();
+        let exchange = async {
+            // If the task has ended, the reply channel closes too.
+            let _ = queue.send(message(sender)).await;
+            receiver.await.map_err(|_| log::STOPPING)?
+        };
+        tokio::select! {
+            biased;
+            result = exchange => result,
+            () = self.node.world.clock.sleep(timeout) => Err("timed out waiting for its log".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Makes one change at a time, or forwards it to the leader.
+//!
+//! Records are appended only directly after the state that they were decided on, so no id is assigned twice.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use schemas::registry::{Decision, Request, Response};
+use tokio::sync::{mpsc, oneshot};
+use wire::SchemaRegistryRequest;
+
+use super::log::{self, LeaderConnection, Log, Position};
+use super::{Available, Registry};
+
+/// An authorized request that changes the registry.
+pub(super) struct Write {
+    pub(super) request: Arc<Request>,
+    /// This broker's decision, and the position that it holds for. A forwarded request has none.
+    pub(super) decided: Option<(Option<Position>, Decision)>,
+    pub(super) reply: oneshot::Sender<Available<Response>>,
+}
+
+pub(super) async fn run(registry: Arc<Registry>, log: Rc<Log>, mut writes: mpsc::Receiver<Write>) {
+    let mut connection = LeaderConnection::default();
+    while let Some(Write { request, decided, reply }) = writes.recv().await {
+        if reply.is_closed() {
+            continue;
+        }
+        let result = match log::leader(&registry.node) {
+            Ok((leader, _)) if leader == registry.node.id => {
+                commit(&registry, &log, &request, decided).await
+            }
+            Ok((leader, _)) if decided.is_some() => {
+                let forwarded = SchemaRegistryRequest {
+                    method: request.method.as_str().into(),
+                    target: request.target.as_str().into(),
+                    body: request.body.clone().into(),
+                    is_forwarded: true,
+                    ..Default::default()
+                };
+                connection.ask(&registry.node, leader, &forwarded).await.and_then(|response| {
+                    let (status, body) = (
+                        response.status.unsigned_abs(),
+                        String::from_utf8_lossy(&response.body).into_owned(),
+                    );
+                    if (200..500).contains(&status) {
+                        Ok(Response { status, body })
+                    } else {
+                        Err(format!("broker {leader} returned {body}"))
+                    }
+                })
+            }
+            Ok(_) => Err("its leader is changing".to_owned()),
+            Err(reason) => Err(reason),
+        };
+        // Makes the change apply to this broker's validation at once. If this fails, the next poll does.
+        let _ = registry.sync().await;
+        let _ = reply.send(result);
+    }
+}
+
+async fn commit(
+    registry: &Registry,
+    log: &Log,
+    request: &Arc<Request>,
+    decided: Option<(Option<Position>, Decision)>,
+) -> Available<Response> {
+    registry.sync().await?;
+    let (position, Decision { response, records, .. }) = match decided {
+        Some(decided) if decided.0 == registry.snapshot().position => decided,
+        _ => registry.decide(None, request).await,
+    };
+    if !records.is_empty() {
+        log.append(position.ok_or("its topic was deleted")?, records).await?;
+    }
+    Ok(response)
+}

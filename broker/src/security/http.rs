@@ -1,0 +1,42 @@
+//! Logs in with an HTTP `Authorization` header, by the SASL mechanism that takes the same credentials.
+
+use auth::Error;
+use auth::sasl::Mechanism;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use engine::security::SecurityImage;
+
+use super::{Sasl, Security, Session};
+
+impl Session {
+    /// Replaces the session's identity. Basic needs a listener with PLAIN or SCRAM, and Bearer one with OAUTHBEARER.
+    pub(crate) async fn authenticate_http(
+        &self,
+        security: &Security,
+        image: Option<&SecurityImage>,
+        header: &str,
+    ) -> Result<(), Error> {
+        let (scheme, credentials) = header.split_once(' ').unwrap_or_default();
+        let mechanisms = &self.listener.mechanisms;
+        self.identity.take();
+        self.sasl.replace(Sasl::Failed);
+        let (mechanism, message) = match scheme.to_ascii_lowercase().as_str() {
+            "basic" if mechanisms.iter().any(|it| *it != Mechanism::OAuthBearer) => {
+                let pair = BASE64_STANDARD.decode(credentials.trim()).unwrap_or_default();
+                (
+                    Mechanism::Plain,
+                    format!("\0{}", String::from_utf8_lossy(&pair).replacen(':', "\0", 1)),
+                )
+            }
+            "bearer" if mechanisms.contains(&Mechanism::OAuthBearer) => (
+                Mechanism::OAuthBearer,
+                format!("n,,\x01auth=Bearer {}\x01\x01", credentials.trim()),
+            ),
+            _ => return Err(Error::new("the authentication scheme is not enabled")),
+        };
+        self.sasl.replace(Sasl::Started(mechanism));
+        self.authenticate(security, image, message.as_bytes())
+            .await
+            .map(drop)
+            .map_err(|(_, error)| error)
+    }
+}

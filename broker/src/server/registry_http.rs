@@ -1,0 +1,263 @@
+//! The schema registry's HTTP port. It uses the certificates and the authentication of one Kafka listener.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{BrokerConfig, ConfigError};
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use schemas::registry::{ApiError, Request, Response};
+use tokio::sync::mpsc;
+use world::World;
+use world::tasks::spawn_local;
+
+use super::listeners::bind_optional;
+use super::{StartError, authentication};
+use crate::memory::{Allowance, Held};
+use crate::net::{End, accept, until_true};
+use crate::registry::Registry;
+use crate::security::{Listener, Sasl, Security, Session};
+
+/// Further connections are closed at once.
+const CONNECTIONS_MAX: usize = 4096;
+/// The request and response bodies of all connections. Further requests get status 503.
+const BODIES_BYTES_MAX: usize = 32 << 20;
+const HEAD_BYTES_MAX: usize = 16 << 10;
+/// A connection is closed if it completes no request for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The listener whose security settings apply. It is never guessed if the choice matters.
+fn security_listener(
+    security: &Security,
+    broker: &BrokerConfig,
+) -> Result<Arc<Listener>, ConfigError> {
+    let (all, name) = (&security.listeners, &broker.schema_registry_security_listener);
+    let are_alike = all.len() == 1
+        || all.iter().all(|it| !it.settings.protocol.tls && !it.settings.protocol.sasl);
+    let mut candidates = all.iter().filter(|it| !it.settings.is_super);
+    let found = candidates
+        .find(|it| it.settings.name.eq_ignore_ascii_case(name) || (name.is_empty() && are_alike));
+    found.cloned().ok_or_else(|| ConfigError::Invalid {
+        key: "klamm.schema.registry.security.listener".to_owned(),
+        value: name.clone(),
+        expected: "the name of a listener that is not in klamm.super.listeners".to_owned(),
+    })
+}
+
+struct Server {
+    registry: Arc<Registry>,
+    bodies: Allowance,
+}
+
+/// The bound port.
+pub(super) struct Port {
+    socket: Box<dyn world::Listener>,
+    listener: Arc<Listener>,
+}
+
+impl Port {
+    /// Returns `None` if this node has no such port.
+    pub(super) fn bind(
+        world: &World,
+        security: &Security,
+        broker: &BrokerConfig,
+    ) -> Result<Option<Self>, StartError> {
+        if !broker.schema_registry_enable || broker.is_controller_only() {
+            return Ok(None);
+        }
+        let socket = bind_optional(
+            world,
+            broker,
+            "klamm.schema.registry.listener",
+            &broker.schema_registry_listener,
+        )?;
+        socket
+            .map(|socket| Ok(Self { socket, listener: security_listener(security, broker)? }))
+            .transpose()
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.socket.local()
+    }
+
+    /// Accepts connections on this thread until the broker stops.
+    pub(super) fn start(self, registry: Arc<Registry>) -> Accepted {
+        let ((sender, connections), node) = (mpsc::channel(64), Arc::clone(&registry.node));
+        spawn_local(async move {
+            let mut stopping = node.lifecycle.stopping();
+            let pass_on = async |incoming| drop(sender.send(incoming).await);
+            tokio::select! {
+                biased;
+                () = until_true(&mut stopping) => {}
+                () = accept(self.socket, &*node.world.clock, pass_on) => {}
+            }
+        });
+        Accepted { connections, listener: self.listener, registry }
+    }
+}
+
+/// The port's connections, to be served on a shard.
+pub(super) struct Accepted {
+    connections: mpsc::Receiver<Box<dyn world::Incoming>>,
+    listener: Arc<Listener>,
+    registry: Arc<Registry>,
+}
+
+impl Accepted {
+    pub(super) async fn serve(self) {
+        let Self { mut connections, listener, registry } = self;
+        let server = Rc::new(Server { registry, bodies: Allowance::new(BODIES_BYTES_MAX) });
+        let node = &server.registry.node;
+        let login_timeout =
+            Duration::from_millis(node.security.config.login_timeout_ms.unsigned_abs().into());
+        while let Some(incoming) = connections.recv().await {
+            if Rc::strong_count(&server) > CONNECTIONS_MAX {
+                continue;
+            }
+            let connection = Connection {
+                session: Session::new(Arc::clone(&listener), incoming.peer()),
+                deadline: Cell::new(node.now().tick + login_timeout),
+                authorization: RefCell::default(),
+                server: Rc::clone(&server),
+            };
+            spawn_local(async move {
+                tokio::select! {
+                    biased;
+                    () = connection.timed_out() => {}
+                    _ = Box::pin(connection.run(incoming)) => {}
+                }
+            });
+        }
+    }
+}
+
+struct Connection {
+    server: Rc<Server>,
+    session: Session,
+    deadline: Cell<Duration>,
+    /// The header that the session logged in with, so that a password is hashed once per connection.
+    authorization: RefCell<Option<HeaderValue>>,
+}
+
+/// A response body, which counts against the limit until it is sent.
+struct Charged(String, #[expect(dead_code, reason = "released on drop")] Held);
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+}
+
+impl Connection {
+    async fn timed_out(&self) {
+        let clock = &self.server.registry.node.world.clock;
+        while clock.tick() < self.deadline.get() {
+            clock.sleep_until(self.deadline.get()).await;
+        }
+    }
+
+    async fn run(&self, incoming: Box<dyn world::Incoming>) -> Result<(), End> {
+        let (node, session) = (&self.server.registry.node, &self.session);
+        let (stream, transport) =
+            authentication::handshake(node, session, incoming.open()?).await?;
+        if !session.listener.settings.protocol.sasl {
+            authentication::identify(node, session, &transport)?;
+        }
+        let service = hyper::service::service_fn(|request| async {
+            let mut held = self.server.bodies.hold(0);
+            let Response { status, body } =
+                self.respond(request, &mut held).await.unwrap_or_else(Response::from);
+            held.keep(body.len());
+            let mut response = hyper::Response::builder()
+                .status(status)
+                .header(CONTENT_TYPE, "application/vnd.schemaregistry.v1+json");
+            if status == 401 {
+                response = response.header(WWW_AUTHENTICATE, "Basic realm=\"klamm\"");
+            }
+            response.body(http_body_util::Full::new(bytes::Bytes::from_owner(Charged(body, held))))
+        });
+        let mut options = http1::Builder::new();
+        options.auto_date_header(false).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
+        tokio::select! {
+            biased;
+            end = authentication::revocation(node, session, transport) => Err(end),
+            _ = options.serve_connection(TokioIo::new(stream), service) => Ok(()),
+        }
+    }
+
+    async fn respond(
+        &self,
+        request: hyper::Request<Incoming>,
+        held: &mut Held,
+    ) -> Result<Response, ApiError> {
+        let (Server { registry, bodies }, (head, mut incoming)) =
+            (&*self.server, request.into_parts());
+        self.authenticate(head.headers.get(AUTHORIZATION)).await?;
+        self.deadline.set(registry.node.now().tick + IDLE_TIMEOUT);
+        // A web page can send other types to this port without the browser asking first.
+        let media_type = head
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|it| it.to_str().ok()?.split(';').next())
+            .unwrap_or_default()
+            .trim();
+        if !incoming.is_end_stream()
+            && !media_type.ends_with("json")
+            && media_type != "application/octet-stream"
+        {
+            return Err(ApiError::new(415, "The Content-Type must be application/json"));
+        }
+        let mut body = Vec::new();
+        loop {
+            if incoming.size_hint().lower().saturating_add(body.len() as u64)
+                > Request::BODY_BYTES_MAX as u64
+            {
+                return Err(ApiError::too_large());
+            }
+            if bodies.free() == 0 {
+                return Err(ApiError::new(503, "Too many large requests are in progress"));
+            }
+            let Some(frame) = incoming.frame().await else { break };
+            let frame = frame.map_err(|error| ApiError::new(400, error.to_string()))?;
+            body.extend_from_slice(&frame.into_data().unwrap_or_default());
+            held.keep(body.len());
+        }
+        let target = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
+        Ok(registry
+            .serve(&self.session, Request { method: head.method.to_string(), target, body })
+            .await)
+    }
+
+    async fn authenticate(&self, header: Option<&HeaderValue>) -> Result<(), ApiError> {
+        let (node, session) = (&self.server.registry.node, &self.session);
+        if !session.listener.settings.protocol.sasl {
+            return Ok(());
+        }
+        let header =
+            header.ok_or_else(|| ApiError::new(401, "Unauthorized: credentials are required"))?;
+        if self.authorization.take().as_ref() != Some(header)
+            || session.has_expired(node.now().tick)
+        {
+            let image = node.lifecycle.is_serving().then(|| node.state().image.security().clone());
+            let result = session
+                .authenticate_http(
+                    &node.security,
+                    image.as_ref(),
+                    header.to_str().unwrap_or_default(),
+                )
+                .await;
+            result.map_err(|error| match *session.sasl.borrow() {
+                Sasl::Unavailable => ApiError::unavailable(&error.to_string()),
+                _ => ApiError::new(401, format!("Unauthorized: {error}")),
+            })?;
+        }
+        self.authorization.replace(Some(header.clone()));
+        Ok(())
+    }
+}

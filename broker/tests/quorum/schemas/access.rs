@@ -1,0 +1,53 @@
+//! The REST API has a listener's users, and the ACLs of topics.
+
+use auth::sasl::scram::Hash;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::json;
+use wire::acl::{Operation, ResourceType};
+
+use super::{ENABLED, get, pause, rest, schema};
+use crate::cluster::run_with;
+use crate::security::{SASL, allow, set_password};
+
+const LISTENER: &str = "klamm.schema.registry.security.listener";
+
+#[test]
+fn subjects_need_the_acls_of_their_topic() {
+    run_with(1, &[&ENABLED[..], &SASL, &[(LISTENER, "client")]].concat(), async |cluster| {
+        cluster.settle().await;
+        set_password(cluster, "app", Hash::Sha512, "a:b").await;
+        allow(cluster, Operation::Write, ResourceType::Topic, "orders").await;
+        client::Admin::new(cluster.clients())
+            .registry("POST", "/subjects/hidden/versions", &schema("Hidden"))
+            .await
+            .unwrap();
+        let ask = async |login: &str, line: &str| {
+            rest(
+                cluster,
+                2,
+                &format!("{line} Basic {}", BASE64_STANDARD.encode(login)),
+                &schema("Order"),
+            )
+            .await
+        };
+        assert_eq!(get(cluster, 1, "/subjects").await["error_code"], 401);
+        assert_eq!(ask("app:wrong", "GET /subjects").await["error_code"], 401);
+        assert_eq!(ask("app:a:b", "POST /subjects/orders-value/versions").await["id"], 2);
+        assert_eq!(ask("app:a:b", "GET /subjects").await, json!(["orders-value"]));
+        for line in [
+            "GET /schemas/ids/1",
+            "GET /subjects/missing/versions",
+            "POST /subjects/hidden/versions",
+            "DELETE /subjects/orders-value",
+            "PUT /config/orders-value",
+            "PUT /mode",
+        ] {
+            assert_eq!(ask("app:a:b", line).await["error_code"], 40301, "{line}");
+        }
+        cluster.kill(3);
+        cluster.unset(LISTENER);
+        cluster.start(3);
+        pause(cluster, 1).await;
+        assert!(cluster.start_failure(3).unwrap().contains(LISTENER));
+    });
+}

@@ -1,0 +1,74 @@
+//! The schema registry's REST API, sent over a Kafka connection. Only Klamm serves this.
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use wire::SchemaRegistryRequest;
+
+use super::Admin;
+
+/// Why a registry request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RegistryError {
+    /// No broker responded.
+    #[error(transparent)]
+    Client(#[from] crate::Error),
+    /// The registry returned an error.
+    #[error("{message}")]
+    Refused {
+        /// The `error_code` of the REST API.
+        code: i64,
+        /// The registry's explanation.
+        message: String,
+    },
+}
+
+impl RegistryError {
+    /// The `error_code`, if the registry responded.
+    pub fn code(&self) -> Option<i64> {
+        match self {
+            Self::Client(_) => None,
+            Self::Refused { code, .. } => Some(*code),
+        }
+    }
+}
+
+/// A subject as one segment of a path.
+pub fn escape(subject: &str) -> String {
+    const ESCAPED: &percent_encoding::AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(subject, ESCAPED).to_string()
+}
+
+impl Admin {
+    /// Sends a request with a JSON body, or `null` for none. `target` is a path and query.
+    ///
+    /// # Errors
+    /// When the response does not have status 200.
+    pub async fn registry(
+        &self,
+        method: &str,
+        target: &str,
+        body: &Value,
+    ) -> Result<Value, RegistryError> {
+        let request = SchemaRegistryRequest {
+            method: method.into(),
+            target: target.into(),
+            body: body.to_string().into(),
+            ..Default::default()
+        };
+        let send = async || self.cluster.ask_any(&request).await;
+        // A repeated deletion could remove another version.
+        let response =
+            if method == "DELETE" { send().await? } else { self.cluster.retry(send).await? };
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        if response.status == 200 {
+            return Ok(body);
+        }
+        let message =
+            body["message"].as_str().unwrap_or("the registry sent a malformed response").to_owned();
+        Err(RegistryError::Refused {
+            code: body["error_code"].as_i64().unwrap_or(response.status.into()),
+            message,
+        })
+    }
+}
