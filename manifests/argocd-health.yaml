@@ -26,3 +26,4 @@ data:
   resource.customizations.health.klamm.io_Topic: *health
   resource.customizations.health.klamm.io_ConsumerGroup: *health
   resource.customizations.health.klamm.io_User: *health
+  resource.customizations.health.klamm.io_Schema: *health

@@ -8,6 +8,7 @@ resources:
   - crds/roles.yaml
   - crds/topics.yaml
   - crds/users.yaml
+  - crds/schemas.yaml
   - crds/validation.yaml
   - operator/namespace.yaml
   - operator/operator.yaml

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: klamm-crds
-description: Klamm's Cluster, Topic, ConsumerGroup and User CRDs, with their admission policies and roles.
+description: Klamm's Cluster, Topic, ConsumerGroup, User and Schema CRDs, with their admission policies and roles.
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -46,6 +46,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(commands::txn::TxnCommand),
+    /// List, register, check, delete and import schemas
+    #[command(subcommand)]
+    Schema(commands::schema::SchemaCommand),
     /// Inspect and maintain tiered storage
     Tier(commands::tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -63,7 +66,7 @@ pub(crate) enum Command {
     Consume(commands::consume::ConsumeArgs),
     /// Send dead letters back to the topic that they came from
     Redrive(commands::redrive::RedriveArgs),
-    /// Show Clusters, Topics, ConsumerGroups and Users with their conditions
+    /// Show Clusters, Topics, ConsumerGroups, Users and Schemas with their conditions
     Get(commands::get::GetArgs),
     /// Delete the resources in manifests, following their deletion policy
     Delete(commands::delete::DeleteArgs),
@@ -99,6 +102,7 @@ pub(crate) fn run(args: Args) -> Result<(), Failure> {
         Command::Cluster(args) => commands::cluster::run(&args),
         Command::Topic(args) => commands::topic::run(&args),
         Command::Group(args) => commands::group::run(&args),
+        Command::Schema(command) => commands::schema::run(&command),
         Command::Txn(command) => commands::txn::run(&command),
         Command::Tier(args) => commands::tier::run(&args),
         Command::User(args) => access::user::run(&args),

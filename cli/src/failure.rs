@@ -10,6 +10,8 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
+use client::admin::schemas::RegistryError;
+
 /// Why a command failed.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -99,6 +101,15 @@ impl From<client::Error> for Failure {
 }
 
 /// From writing our output.
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Client(error) => error.into(),
+            RegistryError::Refused { message, .. } => Self::new(message),
+        }
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

@@ -52,6 +52,7 @@ pub(crate) fn to_value(resource: &Resource) -> Value {
         Resource::Cluster(it) => serde_json::to_value(it),
         Resource::Topic(it) => serde_json::to_value(it),
         Resource::User(it) => serde_json::to_value(it),
+        Resource::Schema(it) => serde_json::to_value(it),
         Resource::ConsumerGroup(it) => serde_json::to_value(it),
     };
     value.expect("a resource is made of strings, numbers and maps")
@@ -65,6 +66,7 @@ pub(crate) fn from_value(value: Value) -> Option<Resource> {
         Kind::Cluster => Resource::Cluster(serde_json::from_value(value).ok()?),
         Kind::Topic => Resource::Topic(serde_json::from_value(value).ok()?),
         Kind::User => Resource::User(serde_json::from_value(value).ok()?),
+        Kind::Schema => Resource::Schema(serde_json::from_value(value).ok()?),
         Kind::ConsumerGroup => Resource::ConsumerGroup(serde_json::from_value(value).ok()?),
     };
     Some(resource)

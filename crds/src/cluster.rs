@@ -14,6 +14,7 @@ use crate::conditions::{Condition, reasons};
 use crate::duration::{Span, SpanOrManual};
 pub use crate::listener::{Listener, ListenerType};
 use crate::quantity::Quantity;
+use crate::registry::SchemaRegistry;
 use crate::rules;
 use crate::security::{Authorization, InternalProtocol, NetworkPolicy, Security, SecurityStatus};
 use crate::template::Template;
@@ -81,6 +82,9 @@ pub struct ClusterSpec {
     /// The generated NetworkPolicy. See also each listener's `networkPolicyPeers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicy>,
+    /// Runs a schema registry in the brokers, on port 8081. Changing this restarts them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_registry: Option<SchemaRegistry>,
     /// Broker settings by their Kafka names, for example `log.retention.hours`. Values are strings,
     /// numbers or booleans.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -94,7 +98,7 @@ pub struct ClusterSpec {
     /// Handling of pod evictions and lost nodes.
     #[serde(default)]
     pub disruption: Disruption,
-    /// Namespaces whose Topics, ConsumerGroups and Users may reference this Cluster.
+    /// Namespaces whose Topics, ConsumerGroups, Users and Schemas may reference this Cluster.
     #[serde(default)]
     pub allowed_namespaces: AllowedNamespaces,
     /// Container image of the brokers. Defaults to the operator's image at the time the Cluster was

@@ -113,6 +113,22 @@ pub fn get<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition
     conditions.iter().find(|c| c.type_ == type_)
 }
 
+/// Sets `Ready`. Of `Reconciling` and `Stalled`, it sets the `active` one with the same reason, and clears the other.
+pub fn set_ready(conditions: &mut Vec<Condition>, mut ready: Condition, active: &str) {
+    ready.message = ready.message.chars().take(1024).collect();
+    set(conditions, ready.clone());
+    for type_ in [RECONCILING, STALLED] {
+        if type_ == active {
+            set(
+                conditions,
+                Condition { type_: type_.to_owned(), status: true.into(), ..ready.clone() },
+            );
+        } else {
+            clear(conditions, type_);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

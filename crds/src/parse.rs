@@ -19,7 +19,7 @@ use serde_saphyr::Spanned;
 
 use crate::rules::{Declared, FieldError, broken_rules};
 use crate::schema::{self, field_path, item_path, nearest};
-use crate::{API_VERSION, Cluster, ConsumerGroup, GROUP, Kind, Resource, Topic, User};
+use crate::{API_VERSION, Cluster, ConsumerGroup, GROUP, Kind, Resource, Schema, Topic, User};
 
 /// The most YAML documents in one text.
 const DOCUMENTS_MAX: usize = 20_000;
@@ -265,6 +265,7 @@ fn place(places: &Places, path: &str) -> (u64, u64) {
 fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
     static CLUSTER: LazyLock<Value> = LazyLock::new(schema::of::<Cluster>);
     static USER: LazyLock<Value> = LazyLock::new(schema::of::<User>);
+    static SCHEMA: LazyLock<Value> = LazyLock::new(schema::of::<Schema>);
     static TOPIC: LazyLock<Value> = LazyLock::new(schema::of::<Topic>);
     static CONSUMER_GROUP: LazyLock<Value> = LazyLock::new(schema::of::<ConsumerGroup>);
     match kind(value).map_err(|error| vec![error])? {
@@ -273,6 +274,7 @@ fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
         }
         Kind::Topic => typed::<Topic>(&TOPIC, value).map(|it| Resource::Topic(Box::new(it))),
         Kind::User => typed::<User>(&USER, value).map(|it| Resource::User(Box::new(it))),
+        Kind::Schema => typed::<Schema>(&SCHEMA, value).map(|it| Resource::Schema(Box::new(it))),
         Kind::ConsumerGroup => typed::<ConsumerGroup>(&CONSUMER_GROUP, value)
             .map(|it| Resource::ConsumerGroup(Box::new(it))),
     }
@@ -284,7 +286,7 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
             .hint("begin with apiVersion: klamm.io/v1alpha1 and kind: Topic"));
     };
     let text = |key: &str| object.get(key).and_then(Value::as_str);
-    let kinds = "Cluster, Topic, ConsumerGroup, User";
+    let kinds = "Cluster, Topic, ConsumerGroup, User, Schema";
     let Some(name) = text("kind") else {
         return Err(FieldError::new("kind", "is required").hint(format!("one of {kinds}")));
     };

@@ -5,7 +5,7 @@ use std::fmt;
 use kube::Resource as _;
 use kube::core::ObjectMeta;
 
-use crate::{Cluster, Condition, ConsumerGroup, Topic, User};
+use crate::{Cluster, Condition, ConsumerGroup, Schema, Topic, User};
 
 /// The kinds, in the order in which they are reconciled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,11 +18,14 @@ pub enum Kind {
     ConsumerGroup,
     /// One principal.
     User,
+    /// A subject of the schema registry.
+    Schema,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 4] = [Self::Cluster, Self::Topic, Self::ConsumerGroup, Self::User];
+    pub const ALL: [Self; 5] =
+        [Self::Cluster, Self::Topic, Self::ConsumerGroup, Self::User, Self::Schema];
 
     /// The word in a document's `kind`.
     pub fn as_str(self) -> &'static str {
@@ -30,6 +33,7 @@ impl Kind {
             Self::Cluster => "Cluster",
             Self::Topic => "Topic",
             Self::User => "User",
+            Self::Schema => "Schema",
             Self::ConsumerGroup => "ConsumerGroup",
         }
     }
@@ -70,6 +74,8 @@ pub enum Resource {
     ConsumerGroup(Box<ConsumerGroup>),
     /// One principal.
     User(Box<User>),
+    /// A Schema.
+    Schema(Box<Schema>),
 }
 
 impl Resource {
@@ -84,6 +90,7 @@ impl Resource {
             Self::Cluster(_) => Kind::Cluster,
             Self::Topic(_) => Kind::Topic,
             Self::User(_) => Kind::User,
+            Self::Schema(_) => Kind::Schema,
             Self::ConsumerGroup(_) => Kind::ConsumerGroup,
         }
     }
@@ -94,6 +101,7 @@ impl Resource {
             Self::Cluster(it) => it.meta(),
             Self::Topic(it) => it.meta(),
             Self::User(it) => it.meta(),
+            Self::Schema(it) => it.meta(),
             Self::ConsumerGroup(it) => it.meta(),
         }
     }
@@ -104,6 +112,7 @@ impl Resource {
             Self::Cluster(it) => it.meta_mut(),
             Self::Topic(it) => it.meta_mut(),
             Self::User(it) => it.meta_mut(),
+            Self::Schema(it) => it.meta_mut(),
             Self::ConsumerGroup(it) => it.meta_mut(),
         }
     }
@@ -114,6 +123,7 @@ impl Resource {
             Self::Cluster(it) => it.status.as_ref().map(|status| &status.conditions),
             Self::Topic(it) => it.status.as_ref().map(|status| &status.conditions),
             Self::User(it) => it.status.as_ref().map(|status| &status.conditions),
+            Self::Schema(it) => it.status.as_ref().map(|status| &status.conditions),
             Self::ConsumerGroup(it) => it.status.as_ref().map(|status| &status.conditions),
         };
         conditions.map(Vec::as_slice).unwrap_or_default()
@@ -125,10 +135,16 @@ impl Resource {
             (Self::Cluster(a), Self::Cluster(b)) => a.spec == b.spec,
             (Self::Topic(a), Self::Topic(b)) => a.spec == b.spec,
             (Self::User(a), Self::User(b)) => a.spec == b.spec,
+            (Self::Schema(a), Self::Schema(b)) => a.spec == b.spec,
             (Self::ConsumerGroup(a), Self::ConsumerGroup(b)) => a.spec == b.spec,
-            (Self::Cluster(_) | Self::Topic(_) | Self::ConsumerGroup(_) | Self::User(_), _) => {
-                false
-            }
+            (
+                Self::Cluster(_)
+                | Self::Topic(_)
+                | Self::ConsumerGroup(_)
+                | Self::User(_)
+                | Self::Schema(_),
+                _,
+            ) => false,
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::cluster_ref::ClusterRef;
 use crate::conditions::{Condition, reasons};
 use crate::duration::Span;
 use crate::quantity::Quantity;
+use crate::registry::Validation;
 use crate::rules;
 use crate::tiering::Tiering;
 
@@ -78,6 +79,9 @@ pub struct TopicSpec {
     /// disk. Defaults to `Fsync` with one replica, otherwise `Replicated`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
+    /// Validates produced records against the Cluster's schema registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validation: Option<Validation>,
     /// Topic settings by their Kafka names, for example `segment.bytes`. Values are strings,
     /// numbers or booleans. A
     /// setting that has its own field must not be set in both places.
@@ -248,8 +252,13 @@ pub const RECORDS_LOST: &str = "RecordsLost";
 pub const CONFIG_LEFTOVER: &str = "ConfigLeftover";
 
 /// The topics in which brokers keep their own state.
-pub const INTERNAL_TOPICS: [&str; 4] =
-    ["__cluster_metadata", "__consumer_offsets", "__share_group_state", "__transaction_state"];
+pub const INTERNAL_TOPICS: [&str; 5] = [
+    "__cluster_metadata",
+    "__consumer_offsets",
+    "__schema_registry",
+    "__share_group_state",
+    "__transaction_state",
+];
 
 reasons! {
     /// Why a Topic is, or is not, `Ready`.

@@ -7,9 +7,10 @@ use serde_json::{Map, Number, Value};
 
 use crate::cluster::ClusterReason;
 use crate::consumer_group::GroupReason;
+use crate::registry::SchemaReason;
 use crate::topic::TopicReason;
 use crate::user::UserReason;
-use crate::{API_VERSION, Cluster, ConsumerGroup, Topic, User};
+use crate::{API_VERSION, Cluster, ConsumerGroup, Schema, Topic, User};
 
 /// Kubernetes' client-side apply keeps a copy of the object in an annotation of at most 256 KiB; half of
 /// that is our limit for one CRD.
@@ -20,7 +21,7 @@ pub(crate) const GENERATED: &str =
 
 /// Every CRD, as a JSON value.
 pub fn definitions() -> Vec<Value> {
-    [Cluster::crd(), Topic::crd(), ConsumerGroup::crd(), User::crd()]
+    [Cluster::crd(), Topic::crd(), ConsumerGroup::crd(), User::crd(), Schema::crd()]
         .into_iter()
         .map(|crd| {
             let mut crd =
@@ -73,7 +74,7 @@ pub fn yaml() -> Vec<(String, String)> {
 pub fn reference() -> String {
     let mut page = format!(
         "# Resources\n\n\
-         Every field of `Cluster`, `Topic`, `ConsumerGroup` and `User` (`{API_VERSION}`). Generated from \
+         Every field of `Cluster`, `Topic`, `ConsumerGroup`, `User` and `Schema` (`{API_VERSION}`). Generated from \
          `crds/src`;\nrefresh with `KLAMM_UPDATE=1 cargo test -p crds --test generated`.\n\n\
          Sizes are numbers of bytes or strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
          `1h30m`.\n"
@@ -83,8 +84,15 @@ pub fn reference() -> String {
         TopicReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
         GroupReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
         UserReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
+        SchemaReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
     ];
-    let rules = [rules::<Cluster>(), rules::<Topic>(), rules::<ConsumerGroup>(), rules::<User>()];
+    let rules = [
+        rules::<Cluster>(),
+        rules::<Topic>(),
+        rules::<ConsumerGroup>(),
+        rules::<User>(),
+        rules::<Schema>(),
+    ];
     for ((crd, reasons), rules) in definitions().iter().zip(reasons).zip(rules) {
         kind(&mut page, crd, &reasons, &rules);
     }

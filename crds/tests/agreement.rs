@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crds::rules::Declared;
-use crds::{Cluster, ConsumerGroup, Topic, User, schema};
+use crds::{Cluster, ConsumerGroup, Schema, Topic, User, schema};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -117,6 +117,7 @@ fn the_laptop_and_the_crd_agree_on_every_object() {
             "Cluster" => check::<Cluster>(&case),
             "Topic" => check::<Topic>(&case),
             "User" => check::<User>(&case),
+            "Schema" => check::<Schema>(&case),
             "ConsumerGroup" => check::<ConsumerGroup>(&case),
             other => panic!("{}: unknown kind {other}", case.case),
         }
@@ -134,6 +135,7 @@ fn every_rule_is_broken_by_some_object() {
                 "Cluster" => broken_rules::<Cluster>(old.as_ref(), &new),
                 "Topic" => broken_rules::<Topic>(old.as_ref(), &new),
                 "User" => broken_rules::<User>(old.as_ref(), &new),
+                "Schema" => broken_rules::<Schema>(old.as_ref(), &new),
                 _ => broken_rules::<ConsumerGroup>(old.as_ref(), &new),
             });
         }
@@ -141,6 +143,7 @@ fn every_rule_is_broken_by_some_object() {
     let all = names::<Cluster>()
         .chain(names::<Topic>())
         .chain(names::<User>())
+        .chain(names::<Schema>())
         .chain(names::<ConsumerGroup>());
     let missing: Vec<_> = all.filter(|rule| !broken.contains(rule)).collect();
     assert!(missing.is_empty(), "no object breaks {missing:?}");
@@ -167,6 +170,7 @@ fn no_rule_costs_more_than_the_api_server_allows() {
     check_costs::<Cluster>();
     check_costs::<Topic>();
     check_costs::<User>();
+    check_costs::<Schema>();
     check_costs::<ConsumerGroup>();
 }
 

@@ -665,3 +665,30 @@
   kind: Cluster
   spec: {storage: {size: 1Gi}, listeners: [{name: far, port: 9094, type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}]}
   blames: [spec.listeners]
+
+# --- Schemas
+
+- case: a registry
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, schemaRegistry: {}}
+- case: a registry with an unknown listener
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, schemaRegistry: {listener: far}}
+  blames: [spec.schemaRegistry]
+- case: a listener on the registry's port
+  kind: Cluster
+  spec: {storage: {size: 1Gi}, schemaRegistry: {listener: far}, listeners: [{name: far, port: 8081}]}
+  blames: [spec.schemaRegistry]
+- case: validation that is set twice
+  kind: Topic
+  spec: {clusterRef: {name: a}, validation: {value: Full}, config: {klamm.schema.key.validation: id}}
+  blames: [spec.validation]
+- case: a Schema that evolves
+  kind: Schema
+  was: {clusterRef: {name: a}, schema: '"int"'}
+  spec: {clusterRef: {name: a}, schema: '"long"', compatibility: FullTransitive, references: [{name: b, subject: c}]}
+- case: a Schema that moves
+  kind: Schema
+  was: {clusterRef: {name: a}, schema: '"int"'}
+  spec: {clusterRef: {name: b}, subject: c, schema: '"int"'}
+  blames: [spec.clusterRef, spec.subject]

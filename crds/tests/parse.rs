@@ -187,7 +187,7 @@ fn kinds_and_versions_are_known_or_explained() {
     check(
         "apiVersion: klamm.io/v1alpha1\n",
         &expect![
-            "orders.yaml:1:1: kind: is required; hint: one of Cluster, Topic, ConsumerGroup, User"
+            "orders.yaml:1:1: kind: is required; hint: one of Cluster, Topic, ConsumerGroup, User, Schema"
         ],
     );
     check(
@@ -209,7 +209,7 @@ fn kinds_and_versions_are_known_or_explained() {
     check(
         "apiVersion: klamm.io/v1alpha1\nkind: Bridge\n",
         &expect![[
-            r#"orders.yaml:2:1: kind: unknown kind: "Bridge"; hint: one of Cluster, Topic, ConsumerGroup, User"#
+            r#"orders.yaml:2:1: kind: unknown kind: "Bridge"; hint: one of Cluster, Topic, ConsumerGroup, User, Schema"#
         ]],
     );
     check(

@@ -22,13 +22,13 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, topics, consumergroups, users]
+    resources: [clusters, topics, consumergroups, users, schemas]
     verbs: [get, list, watch, patch]
   - apiGroups: [klamm.io]
-    resources: [clusters/status, topics/status, consumergroups/status, users/status]
+    resources: [clusters/status, topics/status, consumergroups/status, users/status, schemas/status]
     verbs: [patch]
   - apiGroups: [klamm.io]
-    resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers]
+    resources: [clusters/finalizers, topics/finalizers, consumergroups/finalizers, users/finalizers, schemas/finalizers]
     verbs: [update]
   - apiGroups: [apps]
     resources: [statefulsets]

@@ -19,6 +19,7 @@ pub mod kafka;
 pub mod now;
 pub mod platform;
 pub mod reconcile;
+mod schema;
 pub mod security;
 pub mod topic;
 mod user;

@@ -42,7 +42,7 @@ metadata:
   annotations: {{- toYaml $hook | nindent 4 }}
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, topics, consumergroups, users]
+    resources: [clusters, topics, consumergroups, users, schemas]
     verbs: [get, list, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

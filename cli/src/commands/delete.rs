@@ -45,6 +45,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
             Resource::Cluster(_) => resource.key().name,
             Resource::Topic(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
             Resource::User(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
+            Resource::Schema(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
             Resource::ConsumerGroup(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
         };
         let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster));
@@ -108,7 +109,7 @@ async fn wait(world: &World, dir: &Path, keys: &[Key], timeout: Duration) -> Res
         let left = keys.iter().find(|key| match key.kind {
             // Once no broker runs, nobody writes the file.
             Kind::Cluster => status_file::is_running(&*world.disk, dir),
-            Kind::Topic | Kind::ConsumerGroup | Kind::User => {
+            Kind::Topic | Kind::ConsumerGroup | Kind::User | Kind::Schema => {
                 there.iter().any(|it| it.key() == **key)
             }
         });

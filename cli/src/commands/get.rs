@@ -14,7 +14,7 @@ use crate::output::{self, Format, FormatParser, Table};
 use crate::session;
 use crate::status_file::{self, StatusFile};
 
-/// Show Clusters, Topics, ConsumerGroups and Users with their conditions.
+/// Show Clusters, Topics, ConsumerGroups, Users and Schemas with their conditions.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Resources are read from the status.json of a `klamm up` that runs in this \
@@ -47,6 +47,8 @@ enum KindArg {
     Groups,
     #[value(alias = "user", alias = "klu")]
     Users,
+    #[value(alias = "schema", alias = "kls")]
+    Schemas,
 }
 
 impl KindArg {
@@ -54,6 +56,7 @@ impl KindArg {
         match self {
             Self::All => true,
             Self::Users => kind == Kind::User,
+            Self::Schemas => kind == Kind::Schema,
             Self::Clusters => kind == Kind::Cluster,
             Self::Topics => kind == Kind::Topic,
             Self::Groups => kind == Kind::ConsumerGroup,
@@ -121,6 +124,7 @@ pub(crate) fn table(kind: Kind) -> Table {
         Kind::Cluster => {
             &["CLUSTER", "READY", "BROKERS", "DESIRED", "STATUS", "BOOTSTRAP", "MESSAGE"]
         }
+        Kind::Schema => &["SCHEMA", "CLUSTER", "SUBJECT", "VERSION", "READY", "STATUS", "MESSAGE"],
         Kind::User => &["USER", "CLUSTER", "PRINCIPAL", "SECRET", "READY", "STATUS", "MESSAGE"],
         Kind::Topic => {
             &["TOPIC", "CLUSTER", "PARTITIONS", "REPLICAS", "READY", "STATUS", "MESSAGE"]
@@ -143,6 +147,22 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
             let brokers = found.ready_replicas.to_string();
             let desired = it.spec.node_count().to_string();
             vec![name, ready, brokers, desired, status, bootstrap.unwrap_or_default(), message]
+        }
+        Resource::Schema(it) => {
+            let version = it
+                .status
+                .as_ref()
+                .and_then(|it| it.version)
+                .map_or(String::new(), |it| it.to_string());
+            vec![
+                name,
+                it.spec.cluster_ref.name.clone(),
+                it.subject(),
+                version,
+                ready,
+                status,
+                message,
+            ]
         }
         Resource::User(it) => {
             let found = it.status.clone().unwrap_or_default();
@@ -168,6 +188,10 @@ pub(crate) fn row(resource: &Resource) -> Vec<String> {
 }
 
 fn from_brokers(args: &GetArgs) -> Result<(), Failure> {
+    if args.kind == KindArg::Schemas {
+        return Err(Failure::new("Schema resources need a running `klamm up`")
+            .hint("set --data-dir, or list the subjects with `klamm schema list`"));
+    }
     if args.kind == KindArg::Users {
         return Err(Failure::new("User resources need a running `klamm up`")
             .hint("set --data-dir, or list the brokers' credentials with `klamm user list`"));

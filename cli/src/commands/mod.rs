@@ -15,6 +15,7 @@ pub(crate) mod produce;
 pub(crate) mod redrive;
 pub(crate) mod repair;
 pub(crate) mod report;
+pub(crate) mod schema;
 pub(crate) mod tier;
 pub(crate) mod top;
 pub(crate) mod topic;

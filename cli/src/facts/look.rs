@@ -55,7 +55,10 @@ fn add_declared(facts: &mut Facts) {
     files.extend(dirs.filter_map(|dir| status_file::read(&*disk, dir.as_ref()).ok()?));
     let id_of = |resource: &Resource| match resource {
         Resource::Cluster(it) => it.status.as_ref()?.cluster_id.clone(),
-        Resource::Topic(_) | Resource::ConsumerGroup(_) | Resource::User(_) => None,
+        Resource::Topic(_)
+        | Resource::ConsumerGroup(_)
+        | Resource::User(_)
+        | Resource::Schema(_) => None,
     };
     let is_it = |resource: &Resource| id_of(resource).is_some_and(|id| id == facts.cluster_id);
     let file = files.into_iter().find(|file| file.resources.iter().any(is_it));

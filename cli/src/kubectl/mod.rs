@@ -19,7 +19,7 @@
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{
-    access, cluster, consume, doctor, group, produce, redrive, tier, top, topic, txn,
+    access, cluster, consume, doctor, group, produce, redrive, schema, tier, top, topic, txn,
 };
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
@@ -100,6 +100,9 @@ enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TxnCommand),
+    /// List, register, check, delete and import schemas
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Inspect and maintain tiered storage
     Tier(tier::TierArgs),
     /// List, create and delete users, and change their passwords
@@ -175,6 +178,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::User(args) => forwarded(&|| access::user::run(&args)),
         Command::Acl(args) => forwarded(&|| access::acl::run(&args)),
         Command::Quota(args) => forwarded(&|| access::quota::run(&args)),
+        Command::Schema(command) => forwarded(&|| schema::run(&command)),
         Command::Txn(command) => forwarded(&|| txn::run(&command)),
         Command::Tier(args) => forwarded(&|| tier::run(&args)),
     }

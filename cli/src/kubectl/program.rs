@@ -130,6 +130,9 @@ impl Kubectl {
         if kind == "users.klamm.io" && cluster["status"]["security"].is_null() {
             return Ok((Vec::new(), None));
         }
+        if kind == "schemas.klamm.io" && cluster["spec"]["schemaRegistry"].is_null() {
+            return Ok((Vec::new(), None));
+        }
         let is_shared =
             matches!(text(&cluster["spec"]["allowedNamespaces"]["from"]), "All" | "Names");
         let (mut found, lack) = match is_shared.then(|| self.get(&[kind, "--all-namespaces"])) {

@@ -38,6 +38,7 @@ pub(super) fn show(kubectl: &Kubectl, cluster: &Value) -> Result<(), Failure> {
         ("topics.klamm.io", "TOPIC"),
         ("consumergroups.klamm.io", "GROUP"),
         ("users.klamm.io", "USER"),
+        ("schemas.klamm.io", "SCHEMA"),
     ] {
         let (all, lack) = kubectl.naming(cluster, kind)?;
         let mut table = Table::new(&[head, "READY", "MESSAGE"]);

@@ -65,6 +65,10 @@ pub(crate) struct UpArgs {
     /// Address for metrics and probes, or "off"; additional brokers use the following ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644")]
     pub(crate) http: String,
+    /// Address of the schema registry, if the Cluster has one; additional brokers use the following
+    /// ports
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8081")]
+    pub(crate) schema_registry: String,
     /// Override a broker setting; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,

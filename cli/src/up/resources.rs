@@ -182,6 +182,7 @@ fn mark_rejected(resource: &mut Resource, why: &str, at: &str) {
         Resource::Cluster(it) => &mut it.status.get_or_insert_default().conditions,
         Resource::Topic(it) => &mut it.status.get_or_insert_default().conditions,
         Resource::User(it) => &mut it.status.get_or_insert_default().conditions,
+        Resource::Schema(it) => &mut it.status.get_or_insert_default().conditions,
         Resource::ConsumerGroup(it) => &mut it.status.get_or_insert_default().conditions,
     };
     for (type_, holds) in [(READY, false), (STALLED, true)] {
@@ -218,6 +219,7 @@ fn merged(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<Fie
         (Resource::Cluster(old), Resource::Cluster(new)) => crds::validate(Some(&**old), &**new),
         (Resource::Topic(old), Resource::Topic(new)) => crds::validate(Some(&**old), &**new),
         (Resource::User(old), Resource::User(new)) => crds::validate(Some(&**old), &**new),
+        (Resource::Schema(old), Resource::Schema(new)) => crds::validate(Some(&**old), &**new),
         (Resource::ConsumerGroup(old), Resource::ConsumerGroup(new)) => {
             crds::validate(Some(&**old), &**new)
         }
@@ -225,7 +227,8 @@ fn merged(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<Fie
             Resource::Cluster(_)
             | Resource::Topic(_)
             | Resource::ConsumerGroup(_)
-            | Resource::User(_),
+            | Resource::User(_)
+            | Resource::Schema(_),
             _,
         ) => Vec::new(),
     };
@@ -249,6 +252,7 @@ fn copy_status(from: &Resource, to: &mut Resource) {
         (Resource::Cluster(from), Resource::Cluster(to)) => to.status.clone_from(&from.status),
         (Resource::Topic(from), Resource::Topic(to)) => to.status.clone_from(&from.status),
         (Resource::User(from), Resource::User(to)) => to.status.clone_from(&from.status),
+        (Resource::Schema(from), Resource::Schema(to)) => to.status.clone_from(&from.status),
         (Resource::ConsumerGroup(from), Resource::ConsumerGroup(to)) => {
             to.status.clone_from(&from.status);
         }
@@ -256,7 +260,8 @@ fn copy_status(from: &Resource, to: &mut Resource) {
             Resource::Cluster(_)
             | Resource::Topic(_)
             | Resource::ConsumerGroup(_)
-            | Resource::User(_),
+            | Resource::User(_)
+            | Resource::Schema(_),
             _,
         ) => {}
     }

@@ -50,6 +50,9 @@ impl Brokers {
         };
         let mut config = spec.config.clone();
         config.extend(spec.bucket_settings());
+        if spec.schema_registry.is_some() {
+            config.insert("klamm.schema.registry.enable".to_owned(), "true".to_owned());
+        }
         let former = spec.bootstrap.as_ref().map(|it| it.from_bucket.cluster_id.clone());
         Self { count, storage_bytes, config, former, secured_listeners: Vec::new() }
     }
@@ -60,6 +63,7 @@ impl Brokers {
 pub(super) struct CommandLine {
     listen: (String, u16),
     http: Option<(String, u16)>,
+    registry: (String, u16),
     advertise: Option<(String, u16)>,
     set: Vec<String>,
 }
@@ -87,7 +91,8 @@ impl CommandLine {
         let http = (args.http != "off").then(|| split("--http", &args.http)).transpose()?;
         let advertise = args.advertise.as_deref();
         let advertise = advertise.map(|address| split("--advertise", address)).transpose()?;
-        Ok(Self { listen, http, advertise, set: args.set.clone() })
+        let registry = split("--schema-registry", &args.schema_registry)?;
+        Ok(Self { listen, http, registry, advertise, set: args.set.clone() })
     }
 
     /// Whether several brokers can be told apart: their ports follow the first one's.
@@ -130,6 +135,7 @@ impl CommandLine {
         let mut settings = vec![
             format!("listeners={}", self.listeners(id, secured, &self.listen)),
             format!("klamm.http.listener={http}"),
+            format!("klamm.schema.registry.listener={}", address(&self.registry)),
         ];
         if let Some(advertise) = &self.advertise {
             settings
@@ -202,7 +208,13 @@ mod tests {
 
     fn command_line(listen: &str, port: u16, set: &[String]) -> CommandLine {
         let (listen, http) = ((listen.to_owned(), port), Some(("127.0.0.1".to_owned(), 9644)));
-        CommandLine { listen, http, advertise: None, set: set.to_vec() }
+        CommandLine {
+            listen,
+            http,
+            registry: ("127.0.0.1".to_owned(), 0),
+            advertise: None,
+            set: set.to_vec(),
+        }
     }
 
     fn wanted(count: i32, config: BTreeMap<String, String>) -> Brokers {

@@ -112,13 +112,17 @@ fn lines(shown: &Shown, figures: &Figures, up_for: Duration) -> Vec<Line> {
         let brokers = format!("{brokers}/{}", it.spec.node_count());
         clusters.row([resource.key().name, ready, brokers, reason, message]);
     }
-    let mut users = Table::new(&["USER", "READY", "STATUS", ""]);
-    for resource in of(Kind::User) {
-        let (ready, reason, message) = state(shown, resource);
-        users.row([resource.key().name, ready, reason, message]);
-    }
-    let users = (!users.is_empty()).then_some(users);
-    for table in [clusters, topics(shown, figures), groups(shown, figures)].into_iter().chain(users)
+    let others = [(Kind::User, "USER"), (Kind::Schema, "SCHEMA")].map(|(kind, heading)| {
+        let mut table = Table::new(&[heading, "READY", "STATUS", ""]);
+        for resource in of(kind) {
+            let (ready, reason, message) = state(shown, resource);
+            table.row([resource.key().name, ready, reason, message]);
+        }
+        table
+    });
+    let others = others.into_iter().filter(|table| !table.is_empty());
+    for table in
+        [clusters, topics(shown, figures), groups(shown, figures)].into_iter().chain(others)
     {
         lines.push(Line::from(String::new()));
         lines.extend(Line::of_table(table.lines()));

@@ -14,6 +14,7 @@ mod process;
 mod processes;
 mod proxies;
 mod repair;
+mod schemas;
 mod seeing;
 mod settings;
 mod transactions;

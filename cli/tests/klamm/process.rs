@@ -138,19 +138,28 @@ impl Up {
     pub(crate) fn with(yaml: &str) -> Self {
         let dir = tempfile::tempdir().expect("there is room for a folder");
         write(&dir.path().join("orders.yaml"), yaml);
-        Self::start(dir, "127.0.0.1:0", None)
+        Self::start(dir, "127.0.0.1:0", None, 0)
     }
 
     /// As [`Up::with`], with ports for several brokers.
     pub(crate) fn with_brokers(count: u16, yaml: &str) -> Self {
+        Self::with_registry(count, yaml, 0)
+    }
+
+    /// With this port for the schema registry.
+    pub(crate) fn with_registry(count: u16, yaml: &str, registry: u16) -> Self {
         let dir = tempfile::tempdir().expect("there is room for a folder");
         write(&dir.path().join("orders.yaml"), yaml);
         let ports = Ports::take(count);
-        Self::start(dir, &format!("127.0.0.1:{}", ports.first), Some(ports))
+        Self::start(dir, &format!("127.0.0.1:{}", ports.first), Some(ports), registry)
     }
 
-    fn start(dir: tempfile::TempDir, listen: &str, ports: Option<Ports>) -> Self {
-        let (child, lines) = spawn(dir.path(), listen, &["-f", "orders.yaml"]);
+    fn start(dir: tempfile::TempDir, listen: &str, ports: Option<Ports>, registry: u16) -> Self {
+        let (child, lines) = spawn(
+            dir.path(),
+            listen,
+            &["-f", "orders.yaml", &format!("--schema-registry=127.0.0.1:{registry}")],
+        );
         let listen = listen.to_owned();
         let mut up =
             Self { dir, bootstrap: String::new(), listen, ports, child: Some(child), lines };
@@ -188,7 +197,7 @@ impl Up {
         }
         let dir = std::mem::replace(&mut self.dir, tempfile::tempdir().expect("room for a folder"));
         let (listen, ports) = (self.listen.clone(), self.ports.take());
-        Self::start(dir, &listen, ports)
+        Self::start(dir, &listen, ports, 0)
     }
 
     /// Stops it as Ctrl-C does; it must end by itself, and well.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{Holds, Rule};
 use crate::ClusterSpec;
 use crate::cluster::{ListenerType, NamespacesFrom, NodePool, PoolRoles};
+use crate::registry::REGISTRY_PORT;
 use crate::security::AuthenticationType;
 
 /// Broker settings that follow from the Cluster itself, and may not be set in `config`.
@@ -396,6 +397,26 @@ pub(super) const RULES: &[Rule<ClusterSpec>] = &[
                     && (it.type_ == ListenerType::NodePort
                         || (it.node_port.is_none() && it.external_traffic_policy.is_none()))
             })
+        }),
+    },
+    Rule {
+        field: ".schemaRegistry",
+        cel: "!has(self.schemaRegistry) || !has(self.schemaRegistry.listener) || \
+              (has(self.listeners) && self.listeners.exists(it, it.name == \
+              self.schemaRegistry.listener))",
+        message: "names a listener that is not in listeners",
+        holds: Holds::Always(|new| {
+            let name = new.schema_registry.as_ref().and_then(|it| it.listener.as_ref());
+            name.is_none_or(|name| new.listeners.iter().any(|it| it.name == *name))
+        }),
+    },
+    Rule {
+        field: ".schemaRegistry",
+        cel: "!has(self.schemaRegistry) || !has(self.listeners) || \
+              self.listeners.all(it, it.port != 8081)",
+        message: "needs port 8081, which a listener uses",
+        holds: Holds::Always(|new| {
+            new.schema_registry.is_none() || new.listeners.iter().all(|it| it.port != REGISTRY_PORT)
         }),
     },
 ];

@@ -11,12 +11,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, Topic, TopicSpec, User, UserSpec,
-    schema,
+    Cluster, ClusterSpec, ConsumerGroup, ConsumerGroupSpec, SchemaSpec, Topic, TopicSpec, User,
+    UserSpec, schema,
 };
 
 mod cluster;
 mod consumer_group;
+mod registry;
 mod topic;
 mod user;
 
@@ -133,6 +134,18 @@ impl Declared for User {
     }
 }
 
+impl Declared for crate::Schema {
+    type Spec = SchemaSpec;
+
+    fn declared(&self) -> &SchemaSpec {
+        &self.spec
+    }
+
+    fn rules() -> &'static [Rule<SchemaSpec>] {
+        registry::RULES
+    }
+}
+
 impl Declared for ConsumerGroup {
     type Spec = ConsumerGroupSpec;
 
@@ -188,6 +201,11 @@ pub(crate) fn consumer_group_spec(schema: &mut Schema) {
 /// Puts the User's rules into its schema.
 pub(crate) fn user_spec(schema: &mut Schema) {
     insert(schema, user::RULES);
+}
+
+/// Puts the Schema resource's rules into its OpenAPI schema.
+pub(crate) fn schema_spec(schema: &mut Schema) {
+    insert(schema, registry::RULES);
 }
 
 fn insert<S>(schema: &mut Schema, rules: &[Rule<S>]) {

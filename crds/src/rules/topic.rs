@@ -20,7 +20,8 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
     Rule {
         field: ".topicName",
         cel: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', \
-              '__consumer_offsets', '__share_group_state', '__transaction_state'])",
+              '__consumer_offsets', '__schema_registry', '__share_group_state', \
+              '__transaction_state'])",
         message: "may not be . or .. or the name of an internal topic",
         holds: Holds::Always(|new| match new.topic_name.as_deref() {
             Some(name) => {
@@ -141,6 +142,16 @@ pub(super) const RULES: &[Rule<TopicSpec>] = &[
         message: "lists a setting that is also in config; hint: remove it from one of them",
         holds: Holds::Always(|new| {
             !new.unmanaged_config.iter().any(|key| new.config.contains_key(key))
+        }),
+    },
+    Rule {
+        field: ".validation",
+        cel: "!has(self.validation) || !has(self.config) || \
+              self.config.all(key, !key.startsWith('klamm.schema.'))",
+        message: "is set twice: also as klamm.schema.* in config",
+        holds: Holds::Always(|new| {
+            new.validation.is_none()
+                || !new.config.keys().any(|key| key.starts_with("klamm.schema."))
         }),
     },
 ];

@@ -20,7 +20,8 @@ const FIRST_LOOKS: Duration = Duration::from_secs(12);
 /// How long what the scenario did may take to be carried out.
 const SETTLES: Duration = Duration::from_secs(60);
 /// The kinds of ours.
-const KINDS: &str = "clusters.klamm.io,topics.klamm.io,consumergroups.klamm.io,users.klamm.io";
+const KINDS: &str =
+    "clusters.klamm.io,topics.klamm.io,consumergroups.klamm.io,users.klamm.io,schemas.klamm.io";
 
 /// Kills the operator and watches what the next one does in a stage that is quiet.
 ///

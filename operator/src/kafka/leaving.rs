@@ -8,7 +8,7 @@ use client::cluster::split_address;
 use client::{Admin, Error, TopicPartition};
 
 /// The topics that brokers create themselves.
-const INTERNAL: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+const INTERNAL: [&str; 3] = ["__consumer_offsets", "__schema_registry", "__transaction_state"];
 
 /// Gives each of `heirs` a vote, if any of `leaving` has one to lose. Says so while one of them is not there, for people.
 ///

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crds::{Cluster, Key, Kind, Resource, Topic, User};
+use crds::{Cluster, Key, Kind, Resource, Schema, Topic, User};
 
 use crate::cluster::cluster_key;
 
@@ -48,9 +48,13 @@ impl Resources {
     pub fn cluster(&self, key: &Key) -> Option<&Cluster> {
         match self.all.get(key).map(Rc::as_ref) {
             Some(Resource::Cluster(cluster)) => Some(cluster),
-            Some(Resource::Topic(_) | Resource::ConsumerGroup(_) | Resource::User(_)) | None => {
-                None
-            }
+            Some(
+                Resource::Topic(_)
+                | Resource::ConsumerGroup(_)
+                | Resource::User(_)
+                | Resource::Schema(_),
+            )
+            | None => None,
         }
     }
 
@@ -77,7 +81,24 @@ impl Resources {
             self.by_cluster.get(cluster).map(|keys| keys.range(first..)).into_iter().flatten();
         keys.filter_map(|key| match self.all.get(key)?.as_ref() {
             Resource::User(user) => Some(user.as_ref()),
-            Resource::Cluster(_) | Resource::Topic(_) | Resource::ConsumerGroup(_) => None,
+            Resource::Cluster(_)
+            | Resource::Topic(_)
+            | Resource::ConsumerGroup(_)
+            | Resource::Schema(_) => None,
+        })
+    }
+
+    /// The Schemas of a Cluster.
+    pub fn schemas(&self, cluster: &Key) -> impl Iterator<Item = &Schema> {
+        let keys = self
+            .by_cluster
+            .get(cluster)
+            .into_iter()
+            .flatten()
+            .filter(|key| key.kind == Kind::Schema);
+        keys.filter_map(|key| match self.all.get(key)?.as_ref() {
+            Resource::Schema(schema) => Some(schema.as_ref()),
+            _ => None,
         })
     }
 
@@ -86,7 +107,10 @@ impl Resources {
         let keys = self.by_topic.get(&(cluster.clone(), topic.to_owned())).into_iter().flatten();
         keys.filter_map(|key| match self.all.get(key)?.as_ref() {
             Resource::Topic(topic) => Some(topic.as_ref()),
-            Resource::Cluster(_) | Resource::ConsumerGroup(_) | Resource::User(_) => None,
+            Resource::Cluster(_)
+            | Resource::ConsumerGroup(_)
+            | Resource::User(_)
+            | Resource::Schema(_) => None,
         })
     }
 }
@@ -105,6 +129,7 @@ pub(crate) fn cluster_of(resource: &Resource) -> Key {
         Resource::Cluster(cluster) => crds::resource::key(Kind::Cluster, &cluster.metadata),
         Resource::Topic(topic) => cluster_key(&topic.spec.cluster_ref, &topic.metadata),
         Resource::User(user) => cluster_key(&user.spec.cluster_ref, &user.metadata),
+        Resource::Schema(schema) => cluster_key(&schema.spec.cluster_ref, &schema.metadata),
         Resource::ConsumerGroup(group) => cluster_key(&group.spec.cluster_ref, &group.metadata),
     }
 }

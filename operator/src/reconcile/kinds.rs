@@ -43,7 +43,10 @@ impl Changes {
     pub(super) fn may_affect(&self, resource: &Resource) -> bool {
         match resource {
             Resource::Topic(topic) => self.topics.is_about(topic),
-            Resource::Cluster(_) | Resource::ConsumerGroup(_) | Resource::User(_) => true,
+            Resource::Cluster(_)
+            | Resource::ConsumerGroup(_)
+            | Resource::User(_)
+            | Resource::Schema(_) => true,
         }
     }
 }
@@ -88,6 +91,9 @@ pub(super) async fn reconcile(
         }
         Resource::User(it) => {
             Box::pin(super::user::reconcile(platform, it, all, parent, state, now)).await
+        }
+        Resource::Schema(it) => {
+            Box::pin(super::schema::reconcile(platform, it, all, &seen().0, state, now)).await
         }
         Resource::Topic(it) => super::topic::reconcile(platform, it, all, seen(), state, now).await,
         Resource::ConsumerGroup(it) => {

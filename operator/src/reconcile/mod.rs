@@ -14,6 +14,7 @@
 mod cluster;
 mod consumer_group;
 mod kinds;
+mod schema;
 mod status;
 mod topic;
 mod user;

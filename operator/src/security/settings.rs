@@ -85,6 +85,9 @@ pub fn broker_settings(
             set(&format!("listener.name.{}.{key}", listener.name), &value);
         }
     }
+    if let Some(listener) = spec.registry_listener() {
+        set("klamm.schema.registry.security.listener", &listener.name.to_uppercase());
+    }
     set("listener.security.protocol.map", &protocols.join(","));
     settings
 }

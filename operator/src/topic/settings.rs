@@ -53,6 +53,17 @@ pub fn settings(spec: &TopicSpec) -> Result<BTreeMap<String, String>, Refused> {
         };
         put("klamm.durability", name.to_owned());
     }
+    if let Some(it) = &spec.validation {
+        put("klamm.schema.validation.mode", format!("{:?}", it.mode).to_lowercase());
+        for (part, level, subject) in
+            [("key", it.key, &it.key_subject), ("value", it.value, &it.value_subject)]
+        {
+            put(&format!("klamm.schema.{part}.validation"), format!("{level:?}").to_lowercase());
+            if let Some(subject) = subject {
+                put(&format!("klamm.schema.{part}.subject"), subject.clone());
+            }
+        }
+    }
     settings.retain(|key, _| !spec.unmanaged_config.contains(key));
     if let Err(error) = config::validate_topic_config(&settings) {
         return Err(Refused { reason: TopicReason::InvalidConfig, message: error.to_string() });

@@ -20,19 +20,13 @@ pub(crate) fn set_conditions(status: &mut UserStatus, reason: UserReason, messag
         | R::Conflict
         | R::Forbidden => STALLED,
     };
-    for type_ in [READY, RECONCILING, STALLED] {
-        if type_ != READY && type_ != active {
-            conditions::clear(&mut status.conditions, type_);
-            continue;
-        }
-        let condition = Condition {
-            type_: type_.to_owned(),
-            status: (type_ == active).into(),
-            reason: reason.as_str().to_owned(),
-            message: message.chars().take(1024).collect(),
-            observed_generation: status.observed_generation,
-            last_transition_time: now.rfc3339(),
-        };
-        conditions::set(&mut status.conditions, condition);
-    }
+    let ready = Condition {
+        type_: READY.to_owned(),
+        status: (active == READY).into(),
+        reason: reason.as_str().to_owned(),
+        message: message.to_owned(),
+        observed_generation: status.observed_generation,
+        last_transition_time: now.rfc3339(),
+    };
+    conditions::set_ready(&mut status.conditions, ready, active);
 }

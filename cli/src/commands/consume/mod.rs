@@ -11,6 +11,7 @@ use client::{
 };
 use indicatif::ProgressBar;
 
+use super::schema::{DecodeArgs, Decoder};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
@@ -65,6 +66,8 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "NAME")]
     rack: Option<String>,
     #[command(flatten)]
+    decoding: DecodeArgs,
+    #[command(flatten)]
     worker: worker::WorkerArgs,
     #[command(flatten)]
     connect: Connect,
@@ -74,7 +77,7 @@ pub(crate) struct ConsumeArgs {
 pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     session::run(async {
         let cluster = session::cluster(&args.connect)?;
-        let mut printer = Printer::new(args);
+        let mut printer = Printer::new(args, &cluster);
         let consumed = match &args.group {
             Some(group) if args.worker.queue => {
                 Box::pin(worker::run(args, cluster, group, &mut printer)).await
@@ -123,7 +126,7 @@ async fn alone(args: &ConsumeArgs, cluster: Cluster, printer: &mut Printer) -> R
                     ends.get(&partition).is_some_and(|end| record.offset >= *end)
                 });
                 // What came after we began does not count as what was there.
-                if !is_new && printer.print(&record)? {
+                if !is_new && printer.print(&record).await? {
                     return Ok(());
                 }
             }
@@ -249,7 +252,7 @@ async fn work_as_member(
         }
         unprinted.clone_from(&behind);
         for record in &records {
-            let is_enough = printer.print(record)?;
+            let is_enough = printer.print(record).await?;
             let partition = TopicPartition::new(&record.topic, record.partition);
             behind.insert(partition, record.offset + 1);
             if is_enough {
@@ -270,13 +273,14 @@ async fn work_as_member(
 struct Printer {
     out: BufWriter<io::Stdout>,
     format: Option<RecordFormat>,
+    decoder: Decoder,
     printed: u64,
     count: Option<u64>,
     progress: Option<ProgressBar>,
 }
 
 impl Printer {
-    fn new(args: &ConsumeArgs) -> Self {
+    fn new(args: &ConsumeArgs, cluster: &Cluster) -> Self {
         // A bar between the records on one terminal helps nobody.
         let is_shown = io::stderr().is_terminal() && !io::stdout().is_terminal();
         let progress = is_shown.then(|| match args.count {
@@ -286,6 +290,7 @@ impl Printer {
         Self {
             out: BufWriter::new(io::stdout()),
             format: (args.output == Format::Text).then(|| args.format.clone()),
+            decoder: Decoder::new(&args.decoding, cluster),
             printed: 0,
             count: args.count,
             progress,
@@ -293,10 +298,11 @@ impl Printer {
     }
 
     /// Writes a record; says whether that was the last one that was asked for.
-    fn print(&mut self, record: &ConsumedRecord) -> Result<bool, Failure> {
+    async fn print(&mut self, record: &ConsumedRecord) -> Result<bool, Failure> {
         if self.count == Some(0) {
             return Ok(true);
         }
+        let record = &*self.decoder.decode(record).await?;
         match &self.format {
             Some(format) => format.write(record, &mut self.out)?,
             None => format::write_json(record, &mut self.out)?,

@@ -90,7 +90,7 @@ impl Worker<'_> {
         match self.admin.alter_share_offsets(group, &offsets).await {
             // Another worker was first.
             Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {
-                new = self.without_start(group).await?
+                new = self.without_start(group).await?;
             }
             result => return Ok(result?),
         }
@@ -125,9 +125,12 @@ impl Worker<'_> {
                 {
                     let offset = record.offset;
                     let ack = match command {
-                        Some(command) => self.execute(command, delivery, record, count).await?,
+                        Some(command) => {
+                            let record = printer.decoder.decode(&record).await?.into_owned();
+                            self.execute(command, delivery, record, count).await?
+                        }
                         None => {
-                            printer.print(&record)?;
+                            printer.print(&record).await?;
                             printer.flush()?;
                             Ack::Accept
                         }

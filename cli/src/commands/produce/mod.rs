@@ -12,6 +12,7 @@ use wire::record::Codec;
 use world::tasks::spawn_local;
 
 use super::consume::{delimiter, start};
+use super::schema::{EncodeArgs, Encoder};
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
@@ -78,6 +79,8 @@ pub(crate) struct ProduceArgs {
     /// Delivery reports: text prints none, json prints one object per record
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
+    #[command(flatten)]
+    encoding: EncodeArgs,
     #[command(flatten)]
     connect: Connect,
 }
@@ -162,6 +165,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         let known =
             cluster.retry(async || cluster.topics([args.topic.as_str()].into()).await).await?;
         let is_new = known.is_empty();
+        let encoder = Box::pin(Encoder::new(&args.encoding, &cluster, &args.topic)).await?;
         let producer = Producer::new(cluster, options);
         let (deliveries, told) = mpsc::channel(UNDER_WAY_MAX);
         let (result, outcome) = tokio::sync::oneshot::channel();
@@ -175,7 +179,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             stopped = session::stop_asked() => stopped,
             // A delivery failed, and the watcher reports why.
             () = deliveries.closed() => Ok(()),
-            sent = send_all(args, &world, &producer, &deliveries, is_new) => sent,
+            sent = send_all(args, &world, &producer, &deliveries, encoder, is_new) => sent,
         };
         tokio::select! {
             biased;
@@ -205,6 +209,7 @@ async fn send_all(
     world: &world::World,
     producer: &Producer,
     deliveries: &mpsc::Sender<client::producer::Delivery>,
+    mut encoder: Encoder,
     mut is_new_topic: bool,
 ) -> Result<(), Failure> {
     let layout = if args.json {
@@ -230,7 +235,7 @@ async fn send_all(
             headers,
             timestamp: args.timestamp.or(line.timestamp),
         };
-        let delivery = producer.send(record).await?;
+        let delivery = producer.send(encoder.encode(record)?).await?;
         if std::mem::take(&mut is_new_topic) {
             output::warning(format_args!("topic {} did not exist and was created", args.topic));
         }

@@ -58,7 +58,7 @@ impl ReportArgs {
         };
         let topics = facts.topics.iter().filter(|(_, topic)| !topic.is_internal);
         let topics = topics.map(|(name, _)| name.as_str());
-        let mut topics: Vec<&str> = topics.chain(of("Topic")).collect();
+        let mut topics: Vec<&str> = topics.chain(of("Topic")).chain(of("Schema")).collect();
         let mut groups: Vec<&str> =
             facts.groups.keys().map(String::as_str).chain(of("ConsumerGroup")).collect();
         // A stray directory is named after a topic that may no longer exist.

@@ -16,6 +16,7 @@ impl Confirmation {
         let content = match topic {
             _ if self.yes => return Ok(()),
             "__consumer_offsets" => "all consumer groups and their committed offsets",
+            "__schema_registry" => "all schemas",
             "__transaction_state" => "the state of all transactions",
             "__share_group_state" => "the state of all share groups",
             _ => return Ok(()),

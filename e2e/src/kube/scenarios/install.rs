@@ -35,7 +35,7 @@ fn manifests(stage: &mut Stage<'_>) -> Result<()> {
         site.kubectl(&["apply", "-f", &folder])?;
     }
     site.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &folder])?;
-    for kind in ["clusters", "topics", "consumergroups", "users"] {
+    for kind in ["clusters", "topics", "consumergroups", "users", "schemas"] {
         let crd = format!("crd/{kind}.klamm.io");
         site.kubectl(&["wait", "--for=condition=Established", &crd, "--timeout=20s"])?;
         let explained = site.kubectl(&["explain", &format!("{kind}.spec")])?;

@@ -1,5 +1,6 @@
 //! Who may disturb brokers, and who may connect to them. Pure.
 
+use crds::registry::REGISTRY_PORT;
 use serde_json::{Value, json};
 
 use super::settings::listeners;
@@ -53,6 +54,9 @@ fn connections(of: &Of<'_>) -> Value {
     let own =
         [(i32::from(HTTP_PORT), metrics), (i32::from(INTERNAL_PORT), vec![brokers, operator])];
     let all = listeners(of).into_iter().map(|it| (it.port, it.network_policy_peers)).chain(own);
+    let all = all.chain(
+        of.cluster.spec.registry_listener().map(|it| (REGISTRY_PORT, it.network_policy_peers)),
+    );
     let (open, limited): (Vec<_>, Vec<_>) = all.partition(|(_, peers)| peers.is_empty());
     let open: Vec<Value> = open.into_iter().map(|(number, _)| port(number)).collect();
     // A rule without ports would open all of them.

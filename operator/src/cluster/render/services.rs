@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::cluster::{Listener, ListenerType};
+use crds::registry::REGISTRY_PORT;
 use serde_json::{Value, json};
 
 use super::settings::listeners;
@@ -11,6 +12,10 @@ use super::{HTTP_PORT, INTERNAL_PORT, Of};
 pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
     let listeners = listeners(of);
     let inside: Vec<&Listener> = listeners.iter().collect();
+    let mut ports: Vec<_> = inside.iter().map(|it| port(&it.name, it.port)).collect();
+    ports.extend(
+        of.cluster.spec.registry_listener().map(|_| port("schema-registry", REGISTRY_PORT)),
+    );
     let mut objects = vec![headless(of, &inside)];
     objects.push(of.object(
         "v1",
@@ -19,7 +24,7 @@ pub(super) fn render(of: &Of<'_>) -> Vec<Value> {
         json!({ "spec": {
             "type": "ClusterIP",
             "selector": of.selector(),
-            "ports": inside.iter().map(|it| port(&it.name, it.port)).collect::<Vec<_>>(),
+            "ports": ports,
         }}),
     ));
     for listener in listeners.iter().filter(|it| it.type_ != ListenerType::Internal) {
@@ -65,6 +70,11 @@ fn connection(of: &Of<'_>, listeners: &[Listener]) -> BTreeMap<String, String> {
     data.extend(
         first.map(|it| ("security.protocol".to_owned(), it.security_protocol().to_owned())),
     );
+    if let Some(listener) = of.cluster.spec.registry_listener() {
+        let scheme = if listener.tls { "https" } else { "http" };
+        let address = bootstrap(of, &Listener { port: REGISTRY_PORT, ..listener });
+        data.insert("schema.registry.url".to_owned(), format!("{scheme}://{address}"));
+    }
     if let Some(tls) = of.known.tls.as_ref().filter(|_| listeners.iter().any(|it| it.tls)) {
         data.insert("ca.crt".to_owned(), tls.public_bundle.clone());
     }

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use config::Setting;
 use config::setting::Update;
 use crds::cluster::{Listener, ListenerType, PoolRoles};
+use crds::registry::REGISTRY_PORT;
 use crds::{Cluster, Quantity};
 use serde_json::{Value, json};
 
@@ -154,6 +155,10 @@ fn common(of: &Of<'_>) -> BTreeMap<String, String> {
 
     set("inter.broker.listener.name", "INTERNAL".to_owned());
     set("klamm.http.listener", format!("0.0.0.0:{HTTP_PORT}"));
+    if of.cluster.spec.schema_registry.is_some() {
+        set("klamm.schema.registry.enable", "true".to_owned());
+        set("klamm.schema.registry.listener", format!("0.0.0.0:{REGISTRY_PORT}"));
+    }
     set("log.dirs", format!("{DATA}/klamm"));
     settings
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crds::cluster::{PoolRoles, Rack};
+use crds::registry::REGISTRY_PORT;
 use crds::template::Template;
 use serde_json::{Value, json};
 
@@ -266,6 +267,9 @@ fn container(of: &Of<'_>, template: &Template, roles: PoolRoles) -> Value {
         let declared = listeners(of).into_iter();
         ports.extend(declared.map(|it| json!({ "name": it.name, "containerPort": it.port })));
         ports.push(json!({ "name": "forward", "containerPort": FORWARD_PORT }));
+        if of.cluster.spec.schema_registry.is_some() {
+            ports.push(json!({ "name": "schema-registry", "containerPort": REGISTRY_PORT }));
+        }
     }
     ports.push(json!({ "name": "http", "containerPort": HTTP_PORT }));
     let probe = |path: &str, every: i32, failures: i32| {

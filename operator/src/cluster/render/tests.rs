@@ -307,3 +307,33 @@ fn a_broker_may_store_what_its_own_volume_holds() {
         assert!(file.contains(&format!("klamm.storage.limit.bytes={limit}\n")), "{file}");
     }
 }
+
+#[test]
+fn the_registry_port_follows_its_listener() {
+    let peers = json!([{ "podSelector": {} }]);
+    let listeners = json!([
+        { "name": "open", "port": 9092 },
+        { "name": "apps", "port": 9093, "tls": true, "networkPolicyPeers": peers },
+    ]);
+    let mut spec = json!({ "replicas": 3, "storage": { "size": "10Gi" }, "listeners": listeners });
+    let before = hash(&cluster(&spec), &known());
+    spec["schemaRegistry"] = json!({ "listener": "apps" });
+    assert_ne!(hash(&cluster(&spec), &known()), before);
+    let objects = render(&cluster(&spec), &known()).objects;
+    let has = |kind, name, part: Value| {
+        find(&objects, kind, name).to_string().contains(&part.to_string())
+    };
+    assert!(has("ConfigMap", "demo-connection", json!("https://demo-bootstrap.shop.svc:8081")));
+    assert!(has("Service", "demo-bootstrap", json!("schema-registry")));
+    assert!(has(
+        "StatefulSet",
+        "demo",
+        json!({ "name": "schema-registry", "containerPort": 8081 })
+    ));
+    assert!(has(
+        "NetworkPolicy",
+        "demo",
+        json!({ "ports": [{ "protocol": "TCP", "port": 8081 }], "from": peers })
+    ));
+    assert!(json!(objects).to_string().contains("klamm.schema.registry.security.listener=APPS"));
+}

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::cluster::VolumePolicy;
-use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Topic, User};
+use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Schema, Topic, User};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -22,6 +22,7 @@ pub(super) enum Watched {
     Topic,
     ConsumerGroup,
     User,
+    Schema,
     StatefulSet,
     Pod,
     Claim,
@@ -35,7 +36,7 @@ pub(super) enum Watched {
 
 impl Watched {
     /// All of them, in the order in which they are first listed.
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::Ingress,
         Self::TlsRoute,
         Self::StatefulSet,
@@ -49,6 +50,7 @@ impl Watched {
         Self::Topic,
         Self::ConsumerGroup,
         Self::User,
+        Self::Schema,
     ];
 
     /// Group, version, kind and plural.
@@ -57,6 +59,7 @@ impl Watched {
             Self::Cluster => (crds::GROUP, crds::VERSION, "Cluster", "clusters"),
             Self::Topic => (crds::GROUP, crds::VERSION, "Topic", "topics"),
             Self::User => (crds::GROUP, crds::VERSION, "User", "users"),
+            Self::Schema => (crds::GROUP, crds::VERSION, "Schema", "schemas"),
             Self::ConsumerGroup => (crds::GROUP, crds::VERSION, "ConsumerGroup", "consumergroups"),
             Self::StatefulSet => ("apps", "v1", "StatefulSet", "statefulsets"),
             Self::Pod => ("", "v1", "Pod", "pods"),
@@ -76,6 +79,7 @@ impl Watched {
             Self::Cluster => Some(Kind::Cluster),
             Self::Topic => Some(Kind::Topic),
             Self::User => Some(Kind::User),
+            Self::Schema => Some(Kind::Schema),
             Self::ConsumerGroup => Some(Kind::ConsumerGroup),
             Self::StatefulSet
             | Self::Pod
@@ -214,7 +218,7 @@ impl Cache {
                     let others = self.resources.wanting(&cluster, &name);
                     others.map(|it| crds::resource::key(kind, &it.metadata)).collect()
                 }
-                Resource::ConsumerGroup(_) => Vec::new(),
+                Resource::ConsumerGroup(_) | Resource::Schema(_) => Vec::new(),
                 // The Cluster passes its revoked certificates on to the brokers.
                 Resource::User(_) => vec![cluster.clone()],
             };
@@ -403,6 +407,7 @@ fn read(kind: Kind, object: Value) -> Result<Resource, String> {
         Kind::Cluster => Resource::Cluster(typed::<Cluster>(object)?),
         Kind::Topic => Resource::Topic(typed::<Topic>(object)?),
         Kind::User => Resource::User(typed::<User>(object)?),
+        Kind::Schema => Resource::Schema(typed::<Schema>(object)?),
         Kind::ConsumerGroup => Resource::ConsumerGroup(typed::<ConsumerGroup>(object)?),
     })
 }

@@ -1,6 +1,6 @@
 //! Whether an operator does its work: what `helm test` asks, with the operator's own rights.
 
-use crds::{Cluster, ConsumerGroup, Topic, User};
+use crds::{Cluster, ConsumerGroup, Schema, Topic, User};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ListParams};
 use kube::core::NamespaceResourceScope;
@@ -29,6 +29,7 @@ async fn ask(world: &World, options: &Options) -> Result<String, String> {
         is_served::<Cluster>(&client, namespace).await?;
         is_served::<Topic>(&client, namespace).await?;
         is_served::<User>(&client, namespace).await?;
+        is_served::<Schema>(&client, namespace).await?;
         is_served::<ConsumerGroup>(&client, namespace).await?;
     }
     let leases: Api<Lease> = Api::namespaced(client, &options.namespace);

@@ -67,6 +67,7 @@ impl Events {
                 Resource::Cluster(it) => it.object_ref(&()),
                 Resource::Topic(it) => it.object_ref(&()),
                 Resource::User(it) => it.object_ref(&()),
+                Resource::Schema(it) => it.object_ref(&()),
                 Resource::ConsumerGroup(it) => it.object_ref(&()),
             };
             let sent = Kubernetes {

@@ -165,7 +165,7 @@ const SECTIONS: &[Section<Seen>] = &[
     Section {
         title: "Resources",
         rows: rows! { Seen;
-            /// Number of Clusters, Topics, ConsumerGroups and Users, by kind.
+            /// Number of Clusters, Topics, ConsumerGroups, Users and Schemas, by kind.
             Gauge operator_resources(kind) = |seen, to| {
                 for kind in Kind::ALL {
                     let count = seen.resources.iter().filter(|(key, _)| key.kind == kind).count();

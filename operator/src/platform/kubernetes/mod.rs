@@ -548,6 +548,9 @@ fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
         Resource::User(_) => true,
+        Resource::Schema(it) => {
+            it.spec.deletion_policy == crds::registry::SchemaDeletionPolicy::SoftDelete
+        }
         Resource::Topic(it) => it.spec.deletion_policy == crds::topic::TopicDeletionPolicy::Delete,
         Resource::ConsumerGroup(it) => {
             it.spec.deletion_policy == crds::consumer_group::GroupDeletionPolicy::DeleteGroup

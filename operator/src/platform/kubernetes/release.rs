@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crds::{Cluster, ConsumerGroup, Resource, Topic, User};
+use crds::{Cluster, ConsumerGroup, Resource, Schema, Topic, User};
 use kube::Client;
 use kube::api::{Api, ListParams};
 use kube::core::NamespaceResourceScope;
@@ -113,6 +113,7 @@ pub(super) async fn release_all(
         released += of.release::<Topic>(|it| Resource::Topic(Box::new(it))).await?;
         released += of.release::<ConsumerGroup>(|it| Resource::ConsumerGroup(Box::new(it))).await?;
         released += of.release::<User>(|it| Resource::User(Box::new(it))).await?;
+        released += of.release::<Schema>(|it| Resource::Schema(Box::new(it))).await?;
         released += of.release::<Cluster>(|it| Resource::Cluster(Box::new(it))).await?;
     }
     Ok(released)

@@ -8,7 +8,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Topic, User};
+use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Schema, Topic, User};
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
 use serde::Serialize;
@@ -161,6 +161,10 @@ impl Writer {
                 let written = self.patch_status::<User>(&key, &it.status).await?;
                 Ok(Resource::User(Box::new(written)))
             }
+            Resource::Schema(it) => {
+                let written = self.patch_status::<Schema>(&key, &it.status).await?;
+                Ok(Resource::Schema(Box::new(written)))
+            }
             Resource::Topic(it) => {
                 let written = self.patch_status::<Topic>(&key, &it.status).await?;
                 Ok(Resource::Topic(Box::new(written)))
@@ -222,6 +226,7 @@ impl Writer {
             Kind::Cluster => Watched::Cluster,
             Kind::Topic => Watched::Topic,
             Kind::User => Watched::User,
+            Kind::Schema => Watched::Schema,
             Kind::ConsumerGroup => Watched::ConsumerGroup,
         };
         let api: Api<DynamicObject> =

@@ -55,6 +55,7 @@ fn brokers_and_controllers_accept_the_settings_of_every_listener_type() {
         let mut spec = pools(&[("voters", 0), ("data", 100)]);
         spec["nodePools"][0]["roles"] = json!("Controller");
         spec["authorization"] = json!({ "superUsers": ["User:a", "User:CN=b"] });
+        spec["schemaRegistry"] = json!({ "listener": "b" });
         spec["listeners"] = json!([
             { "name": "a", "port": 9092, "authentication": { "type": "SCRAM" } },
             { "name": "b", "port": 9093, "tls": true, "authentication": { "type": "TLS" } },

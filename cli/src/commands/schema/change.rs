@@ -1,0 +1,144 @@
+//! `klamm schema register`, `check` and `delete`.
+
+use std::path::PathBuf;
+
+use clap::builder::NonEmptyStringValueParser;
+use client::admin::schemas::escape;
+use serde_json::{Value, json};
+
+use super::{Common, text, versions_path};
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::user_file;
+
+const LEVELS: [&str; 7] = [
+    "none",
+    "backward",
+    "backward_transitive",
+    "forward",
+    "forward_transitive",
+    "full",
+    "full_transitive",
+];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Candidate {
+    /// Subject, such as orders-value
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    subject: String,
+    /// File with the schema, or - for standard input
+    file: PathBuf,
+    /// Schema language [default: by the extension .avsc, .proto or .json]
+    #[arg(short = 't', long = "type", value_name = "TYPE", ignore_case = true, value_parser = ["avro", "protobuf", "json"])]
+    format: Option<String>,
+    /// A registered schema that this one uses; may be repeated
+    #[arg(short, long, value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
+    reference: Vec<Value>,
+    /// Treat schemas that differ only in the order of declarations as the same
+    #[arg(long)]
+    normalize: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RegisterArgs {
+    /// Set the subject's compatibility level first
+    #[arg(long, value_name = "LEVEL", ignore_case = true, value_parser = LEVELS)]
+    compatibility: Option<String>,
+    #[command(flatten)]
+    candidate: Candidate,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeleteArgs {
+    /// Subject
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    subject: String,
+    /// Only this version
+    #[arg(id = "number", value_name = "VERSION")]
+    version: Option<u32>,
+    /// Remove what is already soft-deleted. Records that use it can no longer be decoded
+    #[arg(long)]
+    permanent: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+fn reference(text: &str) -> Result<Value, String> {
+    let (name, target) = text.split_once('=').ok_or("expected NAME=SUBJECT[:VERSION]")?;
+    let versioned = target
+        .rsplit_once(':')
+        .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
+    let (subject, version): (_, i32) = versioned.unwrap_or((target, -1));
+    Ok(json!({"name": name, "subject": subject, "version": version}))
+}
+
+impl Candidate {
+    fn body(&self) -> Result<Value, Failure> {
+        let schema = user_file::text(&self.file).map_err(Failure::new)?;
+        let extension = self.file.extension().unwrap_or_default().to_ascii_lowercase();
+        let is_avro =
+            || serde_json::from_str::<Value>(&schema).is_ok_and(|it| it["type"] == "record");
+        let format = match (&self.format, extension.to_str()) {
+            (Some(format), _) => format.as_str(),
+            (_, Some("avsc")) => "avro",
+            (_, Some("proto")) => "protobuf",
+            _ if is_avro() => "avro",
+            (_, Some("json")) => "json",
+            _ => return Err(Failure::usage("the schema language is unknown").hint("set --type")),
+        };
+        // Otherwise a Protobuf comment would run to the end of a file whose lines end with CR.
+        let schema = schema.replace("\r\n", "\n").replace('\r', "\n");
+        Ok(json!({"schemaType": format, "schema": schema, "references": self.reference}))
+    }
+
+    fn target(&self) -> String {
+        format!("{}?normalize={}", versions_path(&self.subject), self.normalize)
+    }
+}
+
+pub(super) async fn register(
+    RegisterArgs { compatibility, candidate }: &RegisterArgs,
+) -> Result<(), Failure> {
+    let (body, admin, subject) = (candidate.body()?, candidate.common.admin()?, &candidate.subject);
+    if let Some(level) = compatibility {
+        admin
+            .registry(
+                "PUT",
+                &format!("/config/{}", escape(subject)),
+                &json!({"compatibility": level}),
+            )
+            .await?;
+    }
+    let found = admin.registry("POST", &candidate.target(), &body).await?;
+    candidate
+        .common
+        .print(&found, &format!("{subject}: version {}, id {}", found["version"], found["id"]))
+}
+
+pub(super) async fn check(candidate: &Candidate) -> Result<(), Failure> {
+    let (body, target) =
+        (candidate.body()?, format!("/compatibility{}&verbose=true", candidate.target()));
+    let found = candidate.common.admin()?.registry("POST", &target, &body).await?;
+    let result = json!({"compatible": found["is_compatible"], "messages": found["messages"]});
+    if result["compatible"] == true {
+        return candidate.common.print(&result, "compatible");
+    }
+    if candidate.common.output == Format::Json {
+        output::json(&result)?;
+    }
+    Err(Failure::new(text(&found["messages"][0])))
+}
+
+pub(super) async fn delete(
+    DeleteArgs { subject, version, permanent, common }: &DeleteArgs,
+) -> Result<(), Failure> {
+    let part = version.map_or(String::new(), |version| format!("/versions/{version}"));
+    let target = format!("/subjects/{}{part}?permanent={permanent}", escape(subject));
+    let deleted = common.admin()?.registry("DELETE", &target, &Value::Null).await?;
+    let versions = deleted.as_array().cloned().unwrap_or_else(|| vec![deleted]);
+    let action = if *permanent { "permanently deleted" } else { "soft-deleted" };
+    let line = format!("{subject}: {action} {}", output::counted(versions.len(), "version"));
+    common.print(&json!({"subject": subject, "versions": versions}), &line)
+}

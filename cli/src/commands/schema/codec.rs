@@ -1,0 +1,192 @@
+//! Converts records between JSON and their registered schemas, for `klamm produce` and `klamm consume`.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Admin, Cluster, ConsumedRecord, ProducerRecord};
+use schemas::Schema;
+use schemas::framing::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
+use serde_json::Value;
+
+use super::{get, items, text, versions_path};
+use crate::failure::Failure;
+use crate::output;
+
+/// The cache is emptied at this many schemas.
+const CACHED_MAX: usize = 1000;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct EncodeArgs {
+    /// Encode JSON values with the latest schema of a subject [default subject: TOPIC-value]
+    #[arg(long, value_name = "SUBJECT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    encode: Option<String>,
+    /// Encode JSON keys in the same way [default subject: TOPIC-key]
+    #[arg(long, value_name = "SUBJECT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    encode_key: Option<String>,
+    /// Protobuf message of the values [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "encode")]
+    message: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DecodeArgs {
+    /// Decode values to JSON with their registered schemas
+    #[arg(long)]
+    decode: bool,
+    /// Decode keys in the same way
+    #[arg(long)]
+    decode_key: bool,
+}
+
+pub(crate) struct Encoder {
+    /// The id and schema for keys and for values.
+    schemas: [Option<(i32, Schema)>; 2],
+    message: Option<String>,
+    records: u64,
+}
+
+impl Encoder {
+    pub(crate) async fn new(
+        args: &EncodeArgs,
+        cluster: &Cluster,
+        topic: &str,
+    ) -> Result<Self, Failure> {
+        let (admin, mut schemas) = (Admin::new(cluster.clone()), [None, None]);
+        for (slot, (part, subject)) in
+            schemas.iter_mut().zip([("key", &args.encode_key), ("value", &args.encode)])
+        {
+            let Some(subject) = subject else { continue };
+            let subject = if subject.is_empty() { &format!("{topic}-{part}") } else { subject };
+            let found = get(&admin, &format!("{}/latest", versions_path(subject))).await?;
+            *slot = Some((
+                serde_json::from_value(found["id"].clone()).map_err(Failure::new)?,
+                load(&admin, &found).await?,
+            ));
+        }
+        Ok(Self { schemas, message: args.message.clone(), records: 0 })
+    }
+
+    pub(crate) fn encode(&mut self, mut record: ProducerRecord) -> Result<ProducerRecord, Failure> {
+        self.records += 1;
+        let parts = [
+            ("key", KEY_HEADER, &mut record.key, None),
+            ("value", VALUE_HEADER, &mut record.value, self.message.as_deref()),
+        ];
+        for (schema, (part, header, data, message)) in self.schemas.iter().zip(parts) {
+            if let (Some((id, schema)), Some(data)) = (schema, data) {
+                let failed = |error| {
+                    Failure::new(format!(
+                        "cannot encode the {part} of record {}: {error}",
+                        self.records
+                    ))
+                };
+                *data = schema.encode(*id, message, data).map_err(failed)?.into();
+                // A header that was copied from another record would override the new prefix.
+                record.headers.retain(|(name, _)| name != header);
+            }
+        }
+        Ok(record)
+    }
+}
+
+pub(crate) struct Decoder {
+    admin: Admin,
+    /// Whether keys and values are decoded.
+    parts: [bool; 2],
+    /// `None` for an id that the registry lacks.
+    schemas: BTreeMap<SchemaId, Option<Schema>>,
+}
+
+impl Decoder {
+    pub(crate) fn new(args: &DecodeArgs, cluster: &Cluster) -> Self {
+        Self {
+            admin: Admin::new(cluster.clone()),
+            parts: [args.decode_key, args.decode],
+            schemas: BTreeMap::new(),
+        }
+    }
+
+    /// Data that cannot be decoded stays as it is, with a warning. It fails only if the registry does.
+    pub(crate) async fn decode<'a>(
+        &mut self,
+        record: &'a ConsumedRecord,
+    ) -> Result<Cow<'a, ConsumedRecord>, Failure> {
+        if self.parts == [false; 2] {
+            return Ok(Cow::Borrowed(record));
+        }
+        let mut decoded = record.clone();
+        let parts =
+            [("key", KEY_HEADER, &mut decoded.key), ("value", VALUE_HEADER, &mut decoded.value)];
+        for (is_wanted, (part, header, data)) in self.parts.into_iter().zip(parts) {
+            let Some(data) = data.as_mut().filter(|_| is_wanted) else { continue };
+            let header = record
+                .headers
+                .iter()
+                .rfind(|(name, _)| name == header)
+                .and_then(|(_, value)| value.as_deref());
+            let json = match framing::split(data, header) {
+                Ok((id, payload)) => match Box::pin(self.schema(id)).await? {
+                    Some(schema) => schema.decode(payload),
+                    None => Err(schemas::Error::new(format_args!("schema {id} is not registered"))),
+                },
+                Err(error) => Err(error),
+            };
+            let ConsumedRecord { topic, partition, offset, .. } = record;
+            match json {
+                Ok(json) => *data = json.into(),
+                Err(error) => output::warning(format_args!(
+                    "{topic}-{partition}, offset {offset}: cannot decode the {part}: {error}"
+                )),
+            }
+        }
+        Ok(Cow::Owned(decoded))
+    }
+
+    async fn schema(&mut self, id: SchemaId) -> Result<Option<&Schema>, Failure> {
+        if !self.schemas.contains_key(&id) {
+            let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
+            let schema = match self
+                .admin
+                .registry("GET", &format!("/schemas/{kind}/{id}"), &Value::Null)
+                .await
+            {
+                Err(error) if error.code() == Some(40403) => None,
+                found => Some(load(&self.admin, &found?).await?),
+            };
+            if self.schemas.len() >= CACHED_MAX {
+                self.schemas.clear();
+            }
+            self.schemas.insert(id, schema);
+        }
+        Ok(self.schemas[&id].as_ref())
+    }
+}
+
+/// Parses a schema that the registry returned.
+async fn load(admin: &Admin, found: &Value) -> Result<Schema, Failure> {
+    let mut referenced = Vec::new();
+    resolve(admin, found, &mut BTreeSet::new(), &mut referenced).await?;
+    let dependencies: Vec<_> =
+        referenced.iter().map(|(name, it)| (name.as_str(), text(&it["schema"]))).collect();
+    let format = serde_json::from_value(found["schemaType"].clone()).map_err(Failure::new)?;
+    Schema::parse(format, text(&found["schema"]), &dependencies).map_err(Failure::new)
+}
+
+async fn resolve(
+    admin: &Admin,
+    schema: &Value,
+    seen: &mut BTreeSet<String>,
+    out: &mut Vec<(String, Value)>,
+) -> Result<(), Failure> {
+    for reference in items(&schema["references"]) {
+        let (name, path) =
+            (text(&reference["name"]).to_owned(), versions_path(text(&reference["subject"])));
+        if seen.insert(name.clone()) {
+            let found =
+                get(admin, &format!("{path}/{}?deleted=true", reference["version"])).await?;
+            Box::pin(resolve(admin, &found, seen, out)).await?;
+            out.push((name, found));
+        }
+    }
+    Ok(())
+}

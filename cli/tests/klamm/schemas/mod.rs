@@ -1,0 +1,96 @@
+//! The Schema resource under `klamm up`, `klamm schema`, and encoding and decoding.
+
+use crate::process::{Ports, Shell, Up, eventually, write};
+
+const SAMPLE: &str = include_str!("../../../../manifests/samples/schemas.yaml");
+
+fn cluster() -> &'static str {
+    SAMPLE.split("---").next().expect("the first document")
+}
+
+#[test]
+fn a_declared_schema_guards_its_topic() {
+    let up = Up::with(SAMPLE);
+    let shows = |text: &str| eventually(text, || up.run("get schemas").out.contains(text));
+    shows("InSync");
+    eventually("the topic exists", || up.run("get topics").out.contains("InSync"));
+    assert_eq!(up.run_with("produce orders --encode", r#"{"id": 1, "item": "tea"}"#).code, 0);
+    assert!(
+        up.run_with("produce orders --encode", r#"{"id": 1}"#).err.contains("record 1: field item")
+    );
+    assert!(up.run_with("produce orders", "tea").err.contains("no schema id"));
+
+    write(&up.file(), &SAMPLE.replace("\"string\"", "\"int\""));
+    shows("field item: string cannot be read as int");
+    let schema = &SAMPLE[SAMPLE.rfind("---").expect("the last document")..];
+    let rival = schema.replace("orders-value", "a")
+        + "  subject: orders-value\n  deletionPolicy: SoftDelete\n";
+    write(&up.file(), &(SAMPLE.replace("\"int\"", "\"long\"") + &rival));
+    shows("Conflict");
+    shows("InSync");
+    assert!(up.ok("schema get orders-value 2").contains(r#""quantity","type":"long""#));
+
+    let delete = |document: &str| {
+        write(&up.dir.path().join("gone.yaml"), document);
+        up.ok("delete -f gone.yaml");
+        up.ok("schema list").contains("orders-value")
+    };
+    assert!(delete(schema), "the subject is retained by default");
+    shows("InSync");
+    assert!(!delete(&rival));
+    assert_eq!(up.ok("consume orders -e --decode"), "{\"id\":1,\"item\":\"tea\",\"quantity\":1}\n");
+}
+
+#[test]
+fn an_import_over_tls_keeps_ids_references_and_deletions() {
+    let port = Ports::take(1);
+    let secured = format!(
+        "{}  listeners: [{{name: client, port: 9092, tls: true, authentication: {{type: SCRAM}}}}]\n\
+         ---\napiVersion: klamm.io/v1alpha1\nkind: User\nmetadata: {{name: app}}\n\
+         spec: {{clusterRef: {{name: demo}}, authentication: {{type: SCRAM}}}}\n",
+        cluster()
+    );
+    let source = Up::with_registry(6, &secured, port.first);
+    source.wait_for("User default/app InSync");
+    let secret = source.dir.path().join(".klamm/demo/secrets/default/app").display().to_string();
+    let run = |line: &str, text: &str| {
+        source.run_with(&format!("schema {line} --command-config {secret}/client.properties"), text)
+    };
+    let order = r#"import "z.proto"; message Order { optional Z z = 1; }"#;
+    assert_eq!(run("register old - -t json", "{}").out, "old: version 1, id 1\n");
+    assert_eq!(run("register z/z - -t protobuf", "message Z { optional int32 n = 1; }").code, 0);
+    assert_eq!(
+        run("register a-value - -t protobuf -r z.proto=z/z --compatibility full", order).code,
+        0
+    );
+    assert_eq!(run("delete old", "").code, 0);
+
+    let target = Up::with(cluster());
+    let import =
+        format!("schema import https://127.0.0.1:{} --source-ca {secret}/ca.crt", port.first);
+    assert!(target.run(&import).err.contains("401"));
+    for _ in 0..2 {
+        assert_eq!(
+            target.ok(&format!(
+                "{import} --source-user app --source-password-file {secret}/password"
+            )),
+            "imported 3 versions\n"
+        );
+    }
+    assert_eq!(target.ok("schema list --deleted"), run("list --deleted", "").out);
+    let check = target.run_with(
+        "schema check a-value - -t protobuf -r z.proto=z/z:1",
+        &format!("{order} message B {{}}"),
+    );
+    assert!(check.code == 1 && check.err.contains("lacks the message B"), "{}", check.err);
+    assert_eq!(
+        target.run_with("schema register new - -t avro", "\"int\"").out,
+        "new: version 1, id 4\n"
+    );
+    target.ok("topic create a");
+    assert_eq!(
+        target.run_with("produce a --encode --encode-key=new -k 5", r#"{"z":{"n":2}}"#).code,
+        0
+    );
+    assert_eq!(target.ok("consume a -e --decode --decode-key -f %k%s"), r#"5{"z":{"n":2}}"#);
+}

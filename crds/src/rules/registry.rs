@@ -1,0 +1,20 @@
+//! The rules of a Schema.
+
+use super::{Holds, Rule};
+use crate::SchemaSpec;
+
+pub(super) const RULES: &[Rule<SchemaSpec>] = &[
+    Rule {
+        field: ".clusterRef",
+        cel: "self.clusterRef == oldSelf.clusterRef",
+        message: "is immutable; hint: create a new Schema",
+        holds: Holds::OnUpdate(|new, old| new.cluster_ref == old.cluster_ref),
+    },
+    Rule {
+        field: ".subject",
+        cel: "has(self.subject) == has(oldSelf.subject) && (!has(self.subject) || \
+              self.subject == oldSelf.subject)",
+        message: "is immutable; hint: create a new Schema",
+        holds: Holds::OnUpdate(|new, old| new.subject == old.subject),
+    },
+];

@@ -1,0 +1,33 @@
+# A topic that accepts only valid Avro records. See docs/schemas.md.
+apiVersion: klamm.io/v1alpha1
+kind: Cluster
+metadata: {name: demo}
+spec:
+  replicas: 1
+  storage: {size: 1Gi}
+  schemaRegistry: {}
+---
+apiVersion: klamm.io/v1alpha1
+kind: Topic
+metadata: {name: orders}
+spec:
+  clusterRef: {name: demo}
+  validation: {value: Full}
+---
+apiVersion: klamm.io/v1alpha1
+kind: Schema
+metadata: {name: orders-value}
+spec:
+  clusterRef: {name: demo}
+  type: Avro
+  compatibility: BackwardTransitive
+  schema: |
+    {
+      "type": "record",
+      "name": "Order",
+      "fields": [
+        {"name": "id", "type": "long"},
+        {"name": "item", "type": "string"},
+        {"name": "quantity", "type": "int", "default": 1}
+      ]
+    }
