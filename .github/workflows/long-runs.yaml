@@ -21,6 +21,7 @@ jobs:
           - name: simulate
             arguments: --workload queues --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - { name: exactly-once, arguments: "" }
+          - { name: schemas, arguments: "" }
           - name: nemesis
             arguments: --runs 5 --seed ${{ github.run_number }}0
           - { name: migration, arguments: "" }
@@ -49,6 +50,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: cargo fmt --manifest-path fuzz/Cargo.toml --check
-      - run: cargo clippy --manifest-path fuzz/Cargo.toml -- -D warnings
+      - run: cargo fmt --manifest-path fuzz/Cargo.toml --all --check
+      - run: cargo clippy --manifest-path fuzz/Cargo.toml --workspace -- -D warnings
       - run: fuzz/run 900
+      - run: fuzz/run 900 schemas

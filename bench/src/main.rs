@@ -22,6 +22,7 @@ mod metrics;
 mod payload;
 mod queues;
 mod rebalance;
+mod schemas;
 mod security;
 mod server;
 mod tiers;
@@ -61,6 +62,8 @@ enum Command {
     Rebalance(rebalance::Args),
     /// Compare the throughput and CPU cost of a share group with Apache Kafka.
     Queues(queues::Args),
+    /// Measure schema validation against decoding in Java, and the memory of the registry.
+    Schemas(schemas::Args),
     /// Measure TLS against Apache Kafka, ACLs, quotas and unauthenticated connections.
     Security(security::Args),
     /// Compare transaction commits with Apache Kafka, and measure the memory of transactional ids.
@@ -79,6 +82,7 @@ fn main() -> Result<()> {
         Command::Compaction(args) => compaction::run(&args),
         Command::Rebalance(args) => rebalance::run(&args),
         Command::Queues(args) => queues::run(&args),
+        Command::Schemas(args) => schemas::run(&args),
         Command::Security(args) => security::run(&args),
         Command::Transactions(args) => transactions::run(&args),
         Command::Metrics(args) => metrics::run(&args),

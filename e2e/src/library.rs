@@ -185,7 +185,11 @@ fn text(path: &Path) -> Result<String> {
     Ok(path.to_str().context("the cache's path is not UTF-8")?.to_owned())
 }
 
-pub(crate) fn go(name: &str, source: &Path) -> Result<PathBuf> {
+/// Builds the Go program in `source`.
+///
+/// # Errors
+/// When it cannot be built.
+pub fn go(name: &str, source: &Path) -> Result<PathBuf> {
     let build = |folder: &Path| {
         let arguments = ["build", "-trimpath", "-o", "orders", "."];
         cache::run(Command::new("go").args(arguments).current_dir(folder)).map(drop)
@@ -238,6 +242,24 @@ pub fn collector() -> Result<Process<serde_json::Value>> {
     let command = python(&Library::Python.source(), "collector.py")?;
     Process::start("collector", Command::new(&command[0]).args(&command[1..]), |line| {
         serde_json::from_str(line).ok()
+    })
+}
+
+/// Builds the Java programs that use Avro and Protobuf, and returns their folder.
+///
+/// # Errors
+/// When they cannot be built.
+pub fn schema_libraries() -> Result<PathBuf> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/schemas-java");
+    let platform = format!("{}-{}", std::env::consts::OS, std::env::consts::ARCH)
+        .replace("macos", "osx")
+        .replace("aarch64", "aarch_64");
+    let script = format!(
+        "mvn -q -B {COPY_JARS} -DoutputDirectory=lib -Dplatform={platform} && chmod +x lib/*.exe \
+         && lib/*.exe --java_out=. order.proto && javac -cp 'lib/*' *.java"
+    );
+    cache::built("schemas-java", &source, |folder| {
+        cache::run(Command::new("sh").args(["-c", &script]).current_dir(folder)).map(drop)
     })
 }
 

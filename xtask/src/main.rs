@@ -64,6 +64,10 @@ enum Command {
     ExactlyOnce(Passed),
     /// Run real clients and Kafka's tools with the consumer group protocol while processes are killed.
     Groups(Passed),
+    /// Check the schema registry with Confluent's serializers, under kills, and against other checkers.
+    Schemas(Passed),
+    /// Measure schema validation. Requires an idle machine.
+    Validation(Passed),
     /// Compare with Apache Kafka how fast a large consumer group admits one more member.
     Rebalance(Passed),
     /// Fail one of three brokers under load and measure the pause in acknowledgements. Compares
@@ -131,6 +135,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::E2e(passed) => e2e::run(root, passed),
         Command::ExactlyOnce(passed) => programs::harm(root, "exactly-once", &passed),
         Command::Failover(passed) => programs::harm(root, "failover", &passed),
+        Command::Schemas(passed) => programs::harm(root, "schemas", &passed),
+        Command::Validation(passed) => programs::measure(root, "schemas", &passed),
         Command::Groups(passed) => programs::harm(root, "groups", &passed),
         Command::Rebalance(passed) => programs::measure(root, "rebalance", &passed),
         Command::Frames(args) => frames::run(root, &args),

@@ -109,10 +109,13 @@ pub fn look(
             let answer = panel.ask(prometheus, *whose, time)?;
             let is_empty =
                 !panels::has_data(&answer) || panel.only_falls_back(prometheus, *whose, time)?;
-            // The clusters of these runs may have no TLS listener, and have no share group.
+            // The clusters of these runs may have no TLS listener, and have no share group or schema registry.
             let optional =
                 ["Time to certificate expiry", "Records in flight", "Pending dead letters"];
-            if is_empty && !optional.contains(&panel.title()) {
+            if is_empty
+                && !optional.contains(&panel.title())
+                && !panel.title().starts_with("Schema")
+            {
                 wrong.push(format!("{title}: {} shows nothing", panel.title()));
             }
             answered.push((panel, answer));

@@ -44,6 +44,7 @@ pub(super) fn dashboard() -> Dashboard {
             disks(),
             bucket(),
             security(),
+            schemas(),
         ],
     }
 }
@@ -411,4 +412,31 @@ fn security() -> Row {
         .wide(6),
     ];
     Row { title: "Security", panels }
+}
+
+fn schemas() -> Row {
+    let panels = vec![
+        Panel::lines(
+            "Schema violations",
+            "cps",
+            "Records that failed validation. Topics in audit mode store them.",
+            "{{topic}}, {{action}}",
+            ["sum by (topic, action) (", &rate("klamm_schema_invalid_records_total"), ")"].concat(),
+        ),
+        Panel::lines(
+            "Schema registry requests",
+            "reqps",
+            "Requests by status. 5xx means that the registry's log is unavailable.",
+            "{{status}}",
+            ["sum by (status) (", &rate("klamm_schema_registry_requests_total"), ")"].concat(),
+        ),
+        Panel::lines(
+            "Schema registry size",
+            "percentunit",
+            "Share of the size limit in use. At 100% new versions are refused.",
+            "broker {{broker}}",
+            by_broker("klamm_schema_registry_bytes{of} / klamm_schema_registry_limit_bytes{of}"),
+        ),
+    ];
+    Row { title: "Schemas", panels }
 }

@@ -1,0 +1,45 @@
+//! Checks the schema registry with Confluent's serializers, under kills, and against other compatibility checkers.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use clap::Parser;
+use e2e::library;
+use e2e::server::{free_port, klamm_binary, without_our_settings};
+
+const PARTS: [&str; 3] = ["serializers", "kills", "verdicts"];
+
+#[derive(Parser)]
+struct Args {
+    /// The checks to run.
+    #[arg(value_parser = PARTS, default_values = PARTS)]
+    parts: Vec<String>,
+}
+
+fn main() -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    for part in Args::parse().parts {
+        let words = library::python(&root.join("clients/schemas"), &format!("{part}.py"))?;
+        let mut script = Command::new(&words[0]);
+        without_our_settings(script.arg(&words[1]).env("no_proxy", "127.0.0.1"));
+        if part == "verdicts" {
+            let tables = root.join("../crates/schemas/tests/schemas");
+            let mut java = Command::new("java");
+            java.args(["-cp", ".:lib/*", "Verdicts"]).arg(tables.join("avro.txt"));
+            ensure!(
+                java.current_dir(library::schema_libraries()?).status()?.success(),
+                "Apache Avro disagrees"
+            );
+            script.arg(tables);
+        } else {
+            let ports: Result<Vec<_>> = (0..6).map(|_| Ok(free_port()?.to_string())).collect();
+            script.arg(klamm_binary()?).arg(ports?.join(","));
+        }
+        if part == "serializers" {
+            script.arg(library::go("schemas-go", &root.join("clients/schemas-go"))?);
+        }
+        ensure!(script.status()?.success(), "the check \"{part}\" failed");
+    }
+    Ok(())
+}
