@@ -60,6 +60,9 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<(), Failure> {
             for (name, address) in running.addresses() {
                 logging::announce(format_args!("listening on {address} ({name})"));
             }
+            if let Some(address) = running.registry_address() {
+                logging::announce(format_args!("schema registry on {address}"));
+            }
             if let Some(address) = running.http_address() {
                 logging::announce(format_args!("metrics and probes on http://{address}"));
             }

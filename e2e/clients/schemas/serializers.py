@@ -10,17 +10,32 @@ from typing import Any
 
 from cluster import Cluster, running
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+    header_schema_id_serializer,
+)
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.error import SchemaRegistryError
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
-from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
+from confluent_kafka.schema_registry.protobuf import (
+    ProtobufDeserializer,
+    ProtobufSerializer,
+)
 from confluent_kafka.serialization import MessageField, SerializationContext
-from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory  # type: ignore[import-untyped]
+from google.protobuf import (  # type: ignore[import-untyped]
+    descriptor_pb2,
+    descriptor_pool,
+    json_format,
+    message_factory,
+)
 
 # The type of the field `note` in each version. The last one is incompatible.
 NOTES = [None, "string", "boolean"]
-ORDERS: list[dict[str, Any]] = [{"customer": {"name": "Zoë"}, **more} for more in ({}, {"note": "gift"}, {"note": True})]
+ORDERS: list[dict[str, Any]] = [
+    {"customer": {"name": "Zoë"}, **more} for more in ({}, {"note": "gift"}, {"note": True})
+]
 
 
 def message_class(note: str | None) -> Any:
@@ -33,7 +48,11 @@ def message_class(note: str | None) -> Any:
         ("shop/customer.proto", [], [customer]),
         ("order.proto", ["shop/customer.proto"], [{"name": "Unused"}, {"name": "Order", "field": fields}]),
     ]:
-        pool.Add(descriptor_pb2.FileDescriptorProto(name=name, package="shop", syntax="proto3", dependency=imports, message_type=messages))
+        pool.Add(
+            descriptor_pb2.FileDescriptorProto(
+                name=name, package="shop", syntax="proto3", dependency=imports, message_type=messages
+            )
+        )
     return message_factory.GetMessageClass(pool.FindMessageTypeByName("shop.Order"))
 
 
@@ -91,7 +110,11 @@ def check(cluster: Cluster, kind: str) -> None:
         records.append((bytes.fromhex(go("write", json.dumps(ORDERS[version]))[0]), []))
         expected += [ORDERS[version]] * 2
     read_by_go = [json.loads(line) for line in go("read", *(value.hex() for value, _ in records))]
-    records.append(serialize(client(1), kind, 1, {"schema.id.serializer": header_schema_id_serializer, "auto.register.schemas": False}))
+    records.append(
+        serialize(
+            client(1), kind, 1, {"schema.id.serializer": header_schema_id_serializer, "auto.register.schemas": False}
+        )
+    )
     try:
         serialize(client(0), kind, 2, {})
         raise AssertionError("an incompatible schema was registered")
@@ -101,7 +124,7 @@ def check(cluster: Cluster, kind: str) -> None:
 
     producer = Producer({"bootstrap.servers": cluster.brokers[0]})
     errors: list[KafkaError | None] = []
-    for value, headers in [*records, (records[0][0][:-1], [])]:
+    for value, headers in [*records, (records[0][0][:-1], None)]:
         producer.produce(kind, value, headers=headers, on_delivery=lambda failure, _: errors.append(failure))
         producer.flush(30)
     assert [it and it.code() for it in errors] == [None] * len(records) + [KafkaError.INVALID_RECORD], errors
