@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-const ENABLED: [(&str, &str); 2] = [
+const ENABLED: [(&str, &str); 3] = [
+    ("klamm.http.listener", "{address}:9644"),
     ("klamm.schema.registry.enable", "true"),
     ("klamm.schema.registry.listener", "{address}:8081"),
 ];

@@ -13,7 +13,7 @@ fn a_declared_schema_guards_its_topic() {
     let up = Up::with(SAMPLE);
     let shows = |text: &str| eventually(text, || up.run("get schemas").out.contains(text));
     shows("InSync");
-    eventually("the topic exists", || up.run("get topics").out.contains("InSync"));
+    eventually("the topic exists", || up.run("topic describe orders").code == 0);
     assert_eq!(up.run_with("produce orders --encode", r#"{"id": 1, "item": "tea"}"#).code, 0);
     assert!(
         up.run_with("produce orders --encode", r#"{"id": 1}"#).err.contains("record 1: field item")
