@@ -47,10 +47,14 @@ spec:
       name: Group
       priority: 1
       type: string
+    - jsonPath: .status.type
+      name: Type
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Reports the state and lag of a consumer group, and resets its offsets.
+        description: Reports the state and lag of a group, resets its offsets, and declares a queue.
         properties:
           spec:
             description: Desired state of a ConsumerGroup.
@@ -110,6 +114,43 @@ spec:
                 default: false
                 description: If true, the operator makes no changes but still updates the status.
                 type: boolean
+              queue:
+                description: |-
+                  Declares the group as a queue (a share group), and creates it. Omitted fields use the brokers'
+                  defaults.
+                properties:
+                  deadLetterTopic:
+                    description: |-
+                      The topic that receives copies of rejected and undeliverable records. Its name must start with
+                      `dlq.` by default, and it needs the setting `errors.deadletterqueue.group.enable: "true"`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                  deliveryLimit:
+                    description: >-
+                      The maximum number of delivery attempts for a record. By default, brokers allow
+                      up to 10.
+                    format: int32
+                    maximum: 25
+                    minimum: 2
+                    type: integer
+                  lockDuration:
+                    description: |-
+                      How long a worker may hold a record before it is redelivered, for example `45s`. By default,
+                      brokers allow `15s` to `1m`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  startFrom:
+                    description: >-
+                      Where the queue starts in a partition that it has not read yet. Defaults to
+                      `Latest`.
+                    enum:
+                    - Earliest
+                    - Latest
+                    type: string
+                type: object
               reset:
                 description: Resets the group's committed offsets, once per token.
                 properties:
@@ -441,11 +482,47 @@ spec:
                 description: Protocol type of the group, for example `consumer`.
                 maxLength: 256
                 type: string
+              queue:
+                description: The queue settings that were last applied.
+                properties:
+                  deadLetterTopic:
+                    description: |-
+                      The topic that receives copies of rejected and undeliverable records. Its name must start with
+                      `dlq.` by default, and it needs the setting `errors.deadletterqueue.group.enable: "true"`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                  deliveryLimit:
+                    description: >-
+                      The maximum number of delivery attempts for a record. By default, brokers allow
+                      up to 10.
+                    format: int32
+                    maximum: 25
+                    minimum: 2
+                    type: integer
+                  lockDuration:
+                    description: |-
+                      How long a worker may hold a record before it is redelivered, for example `45s`. By default,
+                      brokers allow `15s` to `1m`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  startFrom:
+                    description: >-
+                      Where the queue starts in a partition that it has not read yet. Defaults to
+                      `Latest`.
+                    enum:
+                    - Earliest
+                    - Latest
+                    type: string
+                type: object
               state:
                 description: |-
                   `Empty`: no members. `PreparingRebalance`: members are joining. `CompletingRebalance`:
                   partitions are being assigned. `Stable`: members have their assignments. `Dead`: being
-                  deleted. `NotFound`: the group does not exist.
+                  deleted. `NotFound`: the group does not exist. `Assigning`, `Reconciling`: an incremental
+                  rebalance is in progress. `NotReady`: the topics of a streams group are missing or mismatched.
                 enum:
                 - Empty
                 - PreparingRebalance
@@ -453,6 +530,9 @@ spec:
                 - Stable
                 - Dead
                 - NotFound
+                - Assigning
+                - Reconciling
+                - NotReady
                 type: string
               topics:
                 description: The topics with the largest lag; at most 32.
@@ -486,6 +566,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              type:
+                description: The type of the group. A queue has the type `Share`.
+                enum:
+                - Classic
+                - Consumer
+                - Share
+                - Streams
+                type: string
             type: object
         required:
         - spec

@@ -218,6 +218,47 @@ spec:
                 maxItems: 128
                 type: array
                 x-kubernetes-list-type: set
+              validation:
+                description: Validates produced records against the Cluster's schema registry.
+                properties:
+                  key:
+                    default: None
+                    description: The check for keys, with the same choices as `value`.
+                    enum:
+                    - None
+                    - ID
+                    - Full
+                    - JSON
+                    type: string
+                  keySubject:
+                    description: The subject for keys, or a prefix followed by `*`. Defaults to `TOPIC-key`.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                  mode:
+                    default: Enforce
+                    description: "`Enforce` rejects a batch with an invalid record. `Audit` stores it and counts the violation."
+                    enum:
+                    - Enforce
+                    - Audit
+                    type: string
+                  value:
+                    default: None
+                    description: |-
+                      `ID`: the schema id belongs to the subject. `Full`: the payload also matches that schema.
+                      `JSON`: plain JSON matches the subject's latest version.
+                    enum:
+                    - None
+                    - ID
+                    - Full
+                    - JSON
+                    type: string
+                  valueSubject:
+                    description: The subject for values, or a prefix followed by `*`. Defaults to `TOPIC-value`.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                type: object
             required:
             - clusterRef
             type: object
@@ -232,7 +273,7 @@ spec:
                 self.topicName == oldSelf.topicName)
             - fieldPath: .topicName
               message: may not be . or .. or the name of an internal topic
-              rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__share_group_state', '__transaction_state'])"
+              rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__schema_registry', '__share_group_state', '__transaction_state'])"
             - fieldPath: .partitions
               message: "cannot shrink: records would be lost; hint: create a new Topic with fewer partitions"
               rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"

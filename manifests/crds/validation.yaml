@@ -103,6 +103,8 @@ spec:
     message: "spec.durability: is set twice: also as config[\"klamm.durability\"]"
   - expression: "!has(object.spec.unmanagedConfig) || !has(object.spec.config) || object.spec.unmanagedConfig.all(key, !(key in object.spec.config))"
     message: "spec.unmanagedConfig: lists a setting that is also in config; hint: remove it from one of them"
+  - expression: "!has(object.spec.validation) || !has(object.spec.config) || object.spec.config.all(key, !key.startsWith('klamm.schema.'))"
+    message: "spec.validation: is set twice: also as klamm.schema.* in config"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

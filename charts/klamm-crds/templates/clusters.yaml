@@ -51,7 +51,9 @@ spec:
               allowedNamespaces:
                 default:
                   from: Same
-                description: Namespaces whose Topics, ConsumerGroups and Users may reference this Cluster.
+                description: >-
+                  Namespaces whose Topics, ConsumerGroups, Users and Schemas may reference this
+                  Cluster.
                 properties:
                   from:
                     default: Same
@@ -804,6 +806,19 @@ spec:
                 maximum: 256
                 minimum: 1
                 type: integer
+              schemaRegistry:
+                description: >-
+                  Runs a schema registry in the brokers, on port 8081. Changing this restarts
+                  them.
+                properties:
+                  listener:
+                    description: |-
+                      The listener whose TLS, authentication and network policy apply to the registry. Defaults to
+                      the first internal listener, or else the first one.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                type: object
               security:
                 description: Mutual TLS among the brokers and the operator, and the certificate authorities.
                 properties:
@@ -1308,6 +1323,12 @@ spec:
                 take load balancer fields only with type LoadBalancer, and nodePort and
                 externalTrafficPolicy also with type NodePort
               rule: "!has(self.listeners) || self.listeners.all(it, (has(it.type) && it.type in ['LoadBalancer']) || (!has(it.loadBalancerClass) && (!has(it.loadBalancerSourceRanges) || size(it.loadBalancerSourceRanges) == 0) && ((has(it.type) && it.type in ['NodePort']) || (!has(it.nodePort) && !has(it.externalTrafficPolicy)))))"
+            - fieldPath: .schemaRegistry
+              message: names a listener that is not in listeners
+              rule: "!has(self.schemaRegistry) || !has(self.schemaRegistry.listener) || (has(self.listeners) && self.listeners.exists(it, it.name == self.schemaRegistry.listener))"
+            - fieldPath: .schemaRegistry
+              message: needs port 8081, which a listener uses
+              rule: "!has(self.schemaRegistry) || !has(self.listeners) || self.listeners.all(it, it.port != 8081)"
           status:
             description: Observed state of a Cluster.
             nullable: true

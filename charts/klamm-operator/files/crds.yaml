@@ -103,6 +103,8 @@ spec:
     message: "spec.durability: is set twice: also as config[\"klamm.durability\"]"
   - expression: "!has(object.spec.unmanagedConfig) || !has(object.spec.config) || object.spec.unmanagedConfig.all(key, !(key in object.spec.config))"
     message: "spec.unmanagedConfig: lists a setting that is also in config; hint: remove it from one of them"
+  - expression: "!has(object.spec.validation) || !has(object.spec.config) || object.spec.config.all(key, !key.startsWith('klamm.schema.'))"
+    message: "spec.validation: is set twice: also as klamm.schema.* in config"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -257,7 +259,9 @@ spec:
               allowedNamespaces:
                 default:
                   from: Same
-                description: Namespaces whose Topics, ConsumerGroups and Users may reference this Cluster.
+                description: >-
+                  Namespaces whose Topics, ConsumerGroups, Users and Schemas may reference this
+                  Cluster.
                 properties:
                   from:
                     default: Same
@@ -1010,6 +1014,19 @@ spec:
                 maximum: 256
                 minimum: 1
                 type: integer
+              schemaRegistry:
+                description: >-
+                  Runs a schema registry in the brokers, on port 8081. Changing this restarts
+                  them.
+                properties:
+                  listener:
+                    description: |-
+                      The listener whose TLS, authentication and network policy apply to the registry. Defaults to
+                      the first internal listener, or else the first one.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                type: object
               security:
                 description: Mutual TLS among the brokers and the operator, and the certificate authorities.
                 properties:
@@ -1514,6 +1531,12 @@ spec:
                 take load balancer fields only with type LoadBalancer, and nodePort and
                 externalTrafficPolicy also with type NodePort
               rule: "!has(self.listeners) || self.listeners.all(it, (has(it.type) && it.type in ['LoadBalancer']) || (!has(it.loadBalancerClass) && (!has(it.loadBalancerSourceRanges) || size(it.loadBalancerSourceRanges) == 0) && ((has(it.type) && it.type in ['NodePort']) || (!has(it.nodePort) && !has(it.externalTrafficPolicy)))))"
+            - fieldPath: .schemaRegistry
+              message: names a listener that is not in listeners
+              rule: "!has(self.schemaRegistry) || !has(self.schemaRegistry.listener) || (has(self.listeners) && self.listeners.exists(it, it.name == self.schemaRegistry.listener))"
+            - fieldPath: .schemaRegistry
+              message: needs port 8081, which a listener uses
+              rule: "!has(self.schemaRegistry) || !has(self.listeners) || self.listeners.all(it, it.port != 8081)"
           status:
             description: Observed state of a Cluster.
             nullable: true
@@ -1970,6 +1993,47 @@ spec:
                 maxItems: 128
                 type: array
                 x-kubernetes-list-type: set
+              validation:
+                description: Validates produced records against the Cluster's schema registry.
+                properties:
+                  key:
+                    default: None
+                    description: The check for keys, with the same choices as `value`.
+                    enum:
+                    - None
+                    - ID
+                    - Full
+                    - JSON
+                    type: string
+                  keySubject:
+                    description: The subject for keys, or a prefix followed by `*`. Defaults to `TOPIC-key`.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                  mode:
+                    default: Enforce
+                    description: "`Enforce` rejects a batch with an invalid record. `Audit` stores it and counts the violation."
+                    enum:
+                    - Enforce
+                    - Audit
+                    type: string
+                  value:
+                    default: None
+                    description: |-
+                      `ID`: the schema id belongs to the subject. `Full`: the payload also matches that schema.
+                      `JSON`: plain JSON matches the subject's latest version.
+                    enum:
+                    - None
+                    - ID
+                    - Full
+                    - JSON
+                    type: string
+                  valueSubject:
+                    description: The subject for values, or a prefix followed by `*`. Defaults to `TOPIC-value`.
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                type: object
             required:
             - clusterRef
             type: object
@@ -1984,7 +2048,7 @@ spec:
                 self.topicName == oldSelf.topicName)
             - fieldPath: .topicName
               message: may not be . or .. or the name of an internal topic
-              rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__share_group_state', '__transaction_state'])"
+              rule: "!has(self.topicName) || !(self.topicName in ['.', '..', '__cluster_metadata', '__consumer_offsets', '__schema_registry', '__share_group_state', '__transaction_state'])"
             - fieldPath: .partitions
               message: "cannot shrink: records would be lost; hint: create a new Topic with fewer partitions"
               rule: "!has(self.partitions) || !has(oldSelf.partitions) || self.partitions >= oldSelf.partitions"
@@ -2172,10 +2236,14 @@ spec:
       name: Group
       priority: 1
       type: string
+    - jsonPath: .status.type
+      name: Type
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Reports the state and lag of a consumer group, and resets its offsets.
+        description: Reports the state and lag of a group, resets its offsets, and declares a queue.
         properties:
           spec:
             description: Desired state of a ConsumerGroup.
@@ -2235,6 +2303,43 @@ spec:
                 default: false
                 description: If true, the operator makes no changes but still updates the status.
                 type: boolean
+              queue:
+                description: |-
+                  Declares the group as a queue (a share group), and creates it. Omitted fields use the brokers'
+                  defaults.
+                properties:
+                  deadLetterTopic:
+                    description: |-
+                      The topic that receives copies of rejected and undeliverable records. Its name must start with
+                      `dlq.` by default, and it needs the setting `errors.deadletterqueue.group.enable: "true"`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                  deliveryLimit:
+                    description: >-
+                      The maximum number of delivery attempts for a record. By default, brokers allow
+                      up to 10.
+                    format: int32
+                    maximum: 25
+                    minimum: 2
+                    type: integer
+                  lockDuration:
+                    description: |-
+                      How long a worker may hold a record before it is redelivered, for example `45s`. By default,
+                      brokers allow `15s` to `1m`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  startFrom:
+                    description: >-
+                      Where the queue starts in a partition that it has not read yet. Defaults to
+                      `Latest`.
+                    enum:
+                    - Earliest
+                    - Latest
+                    type: string
+                type: object
               reset:
                 description: Resets the group's committed offsets, once per token.
                 properties:
@@ -2566,11 +2671,47 @@ spec:
                 description: Protocol type of the group, for example `consumer`.
                 maxLength: 256
                 type: string
+              queue:
+                description: The queue settings that were last applied.
+                properties:
+                  deadLetterTopic:
+                    description: |-
+                      The topic that receives copies of rejected and undeliverable records. Its name must start with
+                      `dlq.` by default, and it needs the setting `errors.deadletterqueue.group.enable: "true"`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                  deliveryLimit:
+                    description: >-
+                      The maximum number of delivery attempts for a record. By default, brokers allow
+                      up to 10.
+                    format: int32
+                    maximum: 25
+                    minimum: 2
+                    type: integer
+                  lockDuration:
+                    description: |-
+                      How long a worker may hold a record before it is redelivered, for example `45s`. By default,
+                      brokers allow `15s` to `1m`.
+                    maxLength: 32
+                    pattern: ^([0-9]{1,9}(ms|s|m|h|d|w))+$
+                    type: string
+                  startFrom:
+                    description: >-
+                      Where the queue starts in a partition that it has not read yet. Defaults to
+                      `Latest`.
+                    enum:
+                    - Earliest
+                    - Latest
+                    type: string
+                type: object
               state:
                 description: |-
                   `Empty`: no members. `PreparingRebalance`: members are joining. `CompletingRebalance`:
                   partitions are being assigned. `Stable`: members have their assignments. `Dead`: being
-                  deleted. `NotFound`: the group does not exist.
+                  deleted. `NotFound`: the group does not exist. `Assigning`, `Reconciling`: an incremental
+                  rebalance is in progress. `NotReady`: the topics of a streams group are missing or mismatched.
                 enum:
                 - Empty
                 - PreparingRebalance
@@ -2578,6 +2719,9 @@ spec:
                 - Stable
                 - Dead
                 - NotFound
+                - Assigning
+                - Reconciling
+                - NotReady
                 type: string
               topics:
                 description: The topics with the largest lag; at most 32.
@@ -2611,6 +2755,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              type:
+                description: The type of the group. A queue has the type `Share`.
+                enum:
+                - Classic
+                - Consumer
+                - Share
+                - Streams
+                type: string
             type: object
         required:
         - spec
@@ -2991,6 +3143,233 @@ spec:
         required:
         - spec
         title: User
+        type: object
+    selectableFields:
+    - jsonPath: .spec.clusterRef.name
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+# Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: schemas.klamm.io
+spec:
+  group: klamm.io
+  names:
+    categories:
+    - klamm
+    kind: Schema
+    plural: schemas
+    shortNames:
+    - kls
+    singular: schema
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.subject
+      name: Subject
+      type: string
+    - jsonPath: .status.version
+      name: Version
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A subject of the schema registry. Each change to the schema registers a version.
+        properties:
+          spec:
+            description: Desired state of a Schema.
+            properties:
+              clusterRef:
+                description: The Cluster whose registry holds the schema. Immutable.
+                properties:
+                  name:
+                    description: The Cluster's name.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: The Cluster's namespace. Defaults to the namespace of this resource.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              compatibility:
+                description: |-
+                  The subject's compatibility level. If omitted, the level is left as it is; the registry's
+                  default is `Backward`.
+                enum:
+                - None
+                - Backward
+                - BackwardTransitive
+                - Forward
+                - ForwardTransitive
+                - Full
+                - FullTransitive
+                - null
+                type: string
+              deletionPolicy:
+                default: Retain
+                description: |-
+                  What deleting this resource does. `Retain` keeps the subject. `SoftDelete` hides it, so that
+                  validation rejects its ids. Stored records stay readable with both.
+                enum:
+                - Retain
+                - SoftDelete
+                type: string
+              references:
+                description: Registered schemas that this one uses.
+                items:
+                  description: A schema that another one uses.
+                  properties:
+                    name:
+                      description: The Avro type name, Protobuf import path or JSON Schema `$ref`.
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    subject:
+                      description: The subject of the referenced schema.
+                      maxLength: 512
+                      minLength: 1
+                      type: string
+                    version:
+                      description: |-
+                        Its version. If omitted, the latest is used, and each new one registers a version of this
+                        schema too.
+                      format: int32
+                      minimum: 1
+                      type: integer
+                  required:
+                  - name
+                  - subject
+                  type: object
+                maxItems: 100
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              schema:
+                description: The text of the schema.
+                maxLength: 524288
+                minLength: 1
+                type: string
+              subject:
+                description: The subject, usually `TOPIC-value`. Defaults to the resource's name. Immutable.
+                maxLength: 512
+                minLength: 1
+                type: string
+              type:
+                default: Avro
+                description: The schema language.
+                enum:
+                - Avro
+                - Protobuf
+                - JSON
+                type: string
+            required:
+            - clusterRef
+            - schema
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .clusterRef
+              message: "is immutable; hint: create a new Schema"
+              rule: self.clusterRef == oldSelf.clusterRef
+            - fieldPath: .subject
+              message: "is immutable; hint: create a new Schema"
+              rule: >-
+                has(self.subject) == has(oldSelf.subject) && (!has(self.subject) ||
+                self.subject == oldSelf.subject)
+          status:
+            description: Observed state of a Schema.
+            nullable: true
+            properties:
+              conditions:
+                description: Current conditions of the Schema. The resource reference lists their reasons.
+                items:
+                  description: One aspect of the resource's current state.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed, RFC 3339.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                    message:
+                      default: ""
+                      description: Human-readable details, with a hint if action is needed.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The `metadata.generation` that this condition reflects.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    status:
+                      description: "Status of the condition: `True`, `False`, or `Unknown` if it cannot be determined."
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, for example `Ready`.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              id:
+                description: The id of the last schema that was accepted.
+                format: int64
+                type: integer
+              observedGeneration:
+                description: The `metadata.generation` that this status reflects.
+                format: int64
+                type: integer
+              subject:
+                description: The subject that this resource manages.
+                maxLength: 512
+                minLength: 1
+                type: string
+              version:
+                description: Its version in the subject.
+                format: int64
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Schema
         type: object
     selectableFields:
     - jsonPath: .spec.clusterRef.name
