@@ -9,7 +9,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,5 +21,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas]
     verbs: [create, update, patch, delete, deletecollection]

@@ -191,7 +191,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -203,7 +203,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [klamm.io]
-    resources: [clusters, clusters/scale, topics, consumergroups, users]
+    resources: [clusters, clusters/scale, topics, consumergroups, users, schemas]
     verbs: [create, update, patch, delete, deletecollection]
 ---
 # Generated from crds/src; hint: KLAMM_UPDATE=1 cargo test -p crds --test generated

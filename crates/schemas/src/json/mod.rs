@@ -56,8 +56,7 @@ impl Plan {
             .with_pattern_cache(PatternCache::new())
             .without_content_media_type_support("application/json")
             .should_validate_formats(false);
-        let validator =
-            options.build(document).map_err(|error| locate(&error, Error::new(&error)))?;
+        let validator = options.build(document).map_err(|error| invalid_schema(&error))?;
         Ok(Self { graph, validator })
     }
 
@@ -90,6 +89,14 @@ impl Plan {
     pub(crate) fn memory_bytes(&self) -> usize {
         (self.graph.nodes.len() << 11) + (self.graph.patterns() << 16)
     }
+}
+
+fn invalid_schema(error: &ValidationError<'_>) -> Error {
+    let mut reason = error.to_string();
+    if reason.ends_with("\"regex\"") {
+        reason += "; lookaround, backreferences and very large patterns are not supported";
+    }
+    locate(error, Error::new(reason))
 }
 
 fn locate(error: &ValidationError<'_>, reason: Error) -> Error {
