@@ -122,6 +122,14 @@ impl Validation {
 }
 
 impl Produced {
+    /// Validates the batch if its topic requires that, and appends it.
+    pub(crate) fn submit(self, shard: &Rc<Shard>) -> oneshot::Receiver<AppendOutcome> {
+        match &shard.validation {
+            None => self.append(shard),
+            Some(validation) => validation.append(shard, self),
+        }
+    }
+
     /// Appends it without schema validation.
     #[inline]
     pub(crate) fn append(self, shard: &Rc<Shard>) -> oneshot::Receiver<AppendOutcome> {

@@ -238,11 +238,7 @@ fn append(
     acks: i16,
 ) -> oneshot::Receiver<AppendOutcome> {
     let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-    let produced = Produced { id: target, writer, batch, acks };
-    match &call.shard().validation {
-        None => produced.append(call.shard()),
-        Some(validation) => validation.append(call.shard(), produced),
-    }
+    Produced { id: target, writer, batch, acks }.submit(call.shard())
 }
 
 async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::BytesMut;
 use engine::Offset;
 use engine::group::ClusterView;
-use engine::log::admit::Origin;
 use engine::metadata::{Resource, SHARE_VERSION, is_internal};
 use engine::share::{CLOSE_EPOCH, DeadLetters, OPEN_EPOCH, ShareError};
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
@@ -28,6 +27,7 @@ use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::partition::Acks;
 use crate::shard::Shard;
+use crate::shard::validation::Produced;
 
 /// The topic setting that allows brokers to write dead letters with their own rights.
 const OPT_IN: &str = "errors.deadletterqueue.group.enable";
@@ -176,12 +176,17 @@ async fn create(shard: &Shard, name: &str) -> Result<(), ShareError> {
     response.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
 }
 
-async fn produce(shard: &Shard, target: PartitionId, batch: BytesMut) -> Result<(), ShareError> {
+async fn produce(
+    shard: &Rc<Shard>,
+    target: PartitionId,
+    batch: BytesMut,
+) -> Result<(), ShareError> {
     let node = &shard.replicas.node;
     if leader_of(node, target) == Some(node.id) {
+        let appended = Produced { id: target, writer: None, batch, acks: Acks::All }.submit(shard);
         let outcome = tokio::select! {
             biased;
-            outcome = shard.replicas.route_append(target, batch, Origin::Client, Acks::All) => outcome.ok(),
+            outcome = appended => outcome.ok(),
             () = node.world.clock.sleep(WRITE_TIMEOUT) => None,
         };
         return outcome
