@@ -33,9 +33,11 @@ async fn finalized(peer: &mut Peer) -> (i16, i64) {
         ..Default::default()
     };
     let answer = peer.ask(hello, 5).await;
-    let [supported, _] = &answer.supported_features[..] else { panic!("two: {answer:?}") };
+    let supported =
+        answer.supported_features.iter().find(|it| it.name == NAME).expect("it is supported");
     assert_eq!((&*supported.name, supported.min_version, supported.max_version), (NAME, 1, NEWEST));
-    let [only, _] = &answer.finalized_features[..] else { panic!("two: {answer:?}") };
+    let only =
+        answer.finalized_features.iter().find(|it| it.name == NAME).expect("it is finalized");
     assert_eq!((&*only.name, only.min_version_level), (NAME, only.max_version_level));
     (only.max_version_level, answer.finalized_features_epoch)
 }
@@ -72,7 +74,7 @@ fn levels_that_cannot_be_had_are_refused_with_words() {
                 (vec![asked(NAME, NEWEST + 1, UPGRADE)], "supports levels 1 to 4"),
                 (vec![asked(NAME, 0, UNSAFE)], "supports levels 1 to 4"),
                 (vec![asked(NAME, 1, 7)], "unknown upgrade type 7"),
-                (vec![asked(NAME, 1, SAFE), asked("group.version", 1, UPGRADE)], "unknown feature"),
+                (vec![asked(NAME, 1, SAFE), asked("other.version", 1, UPGRADE)], "unknown feature"),
             ] {
                 let answer = update(peer, refused, version).await;
                 assert_eq!(answer.error_code, INVALID_UPDATE_VERSION, "{says}");
