@@ -18,6 +18,14 @@ impl<'a> Input<'a> {
 
     #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64> {
+        if let [byte @ 0..0x80, rest @ ..] = self.0 {
+            self.0 = rest;
+            return Ok(u64::from(*byte));
+        }
+        self.long_varint()
+    }
+
+    fn long_varint(&mut self) -> Result<u64> {
         let (mut value, mut shift) = (0, 0);
         while let Some(&byte) = self.0.split_off_first() {
             ensure!(shift < 63 || byte < 2, "an integer has more than 64 bits");
@@ -57,8 +65,19 @@ fn truncated() -> Error {
 
 #[inline]
 pub(crate) fn check_utf8(bytes: &[u8]) -> Result {
-    ensure!(bytes.is_ascii() || str::from_utf8(bytes).is_ok(), "the string is not valid UTF-8");
+    ensure!(is_ascii(bytes) || str::from_utf8(bytes).is_ok(), "the string is not valid UTF-8");
     Ok(())
+}
+
+/// Reads eight bytes at a time, also in the short strings that most fields have.
+#[inline]
+fn is_ascii(bytes: &[u8]) -> bool {
+    let Some(last) = bytes.last_chunk::<8>() else { return bytes.is_ascii() };
+    let mut bits = u64::from_ne_bytes(*last);
+    for word in bytes.as_chunks::<8>().0 {
+        bits |= u64::from_ne_bytes(*word);
+    }
+    bits & 0x8080_8080_8080_8080 == 0
 }
 
 pub(crate) fn write_zigzag(out: &mut Vec<u8>, value: i64) {

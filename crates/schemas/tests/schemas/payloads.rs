@@ -62,6 +62,16 @@ fn json_violations_name_the_field_but_not_its_value() {
     assert_contains(&verdict(Json, schema, b"{} x"), "invalid JSON");
 }
 
+#[test]
+fn invalid_utf8_is_found_at_any_position() {
+    for position in 1..=20 {
+        // The first byte is also the length, 20.
+        let mut data = [40; 21];
+        data[position] = 0x80;
+        assert_contains(&verdict(Avro, r#""string""#, &data), "UTF-8");
+    }
+}
+
 fn round_trip(schema: &Schema, message: Option<&str>, json: &str) -> String {
     let decoded = schema.encode(7, message, json.as_bytes()).and_then(|data| {
         let (id, payload) = split(&data, None)?;
