@@ -108,7 +108,7 @@ fn all_features_change_or_none_and_a_dry_run_changes_nothing() {
     let cluster = Cluster::of(1);
     let controller = super::Controller { image: &cluster.image, settings: &cluster.settings };
     let known = update(1, UpdateType::SafeDowngrade);
-    let unknown = FeatureUpdate { name: "group.version".to_owned(), ..known.clone() };
+    let unknown = FeatureUpdate { name: "no.such.feature".to_owned(), ..known.clone() };
     for (updates, why) in [
         (vec![known.clone(), unknown], FeatureProblem::Unknown),
         (vec![known.clone(), known.clone()], FeatureProblem::Duplicate),

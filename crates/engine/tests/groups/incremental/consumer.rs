@@ -41,12 +41,12 @@ fn an_old_epoch_is_valid_only_for_partitions_that_the_member_kept() {
     c.beat(&mut a).unwrap();
     assert_eq!(c.commit("a", a.member_epoch, 3), None);
     c.beat(&mut a.clone()).unwrap();
+    assert_eq!(c.beat(&mut partial(&a)), Ok(vec![0, 1]));
     c.restart();
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     assert_eq!(c.commit("a", a.member_epoch, 3), Some(StaleMemberEpoch));
     assert_eq!(c.groups.check_offset_fetch("g", "a", a.member_epoch), Err(StaleMemberEpoch));
     assert_eq!(c.beat(&mut zombie), Err(FencedMemberEpoch));
-    assert_eq!(c.beat(&mut partial(&a)), Ok(vec![0, 1]));
     assert_eq!(c.beat(&mut a), Ok(vec![0, 1]), "a retry after a lost response");
 }
 
