@@ -43,7 +43,7 @@ fn kafkas_tool_shows_lowers_and_raises_a_level() -> Result<()> {
         (format!("downgrade --feature {FEATURE}=1"), "was downgraded to 1", 1),
         (format!("upgrade --feature {FEATURE}=5"), "supports levels 1 to 4", 1),
         (format!("upgrade --feature {FEATURE}=2"), "was upgraded to 2", 2),
-        ("upgrade --feature group.version=1".to_owned(), "unknown feature", 2),
+        ("upgrade --feature no.such.feature=1".to_owned(), "unknown feature", 2),
     ] {
         let said = tool.run(&line)?;
         ensure!(said.contains(says), "{line}: {said}");

@@ -131,7 +131,7 @@ fn a_level_is_finalized_and_lowered_again() {
     let done = up.ok("cluster finalize");
     assert!(done.contains("went from level 1 to 4"), "{done}");
     assert!(up.ok("cluster finalize").contains("already finalized at level 4"));
-    let unknown = up.run("cluster finalize --feature group.version");
+    let unknown = up.run("cluster finalize --feature no.such.feature");
     assert!(
         unknown.code == 1 && unknown.err.contains("with `klamm cluster features`"),
         "{unknown:?}"

@@ -82,7 +82,9 @@ fn row((feature, facts): (String, FeatureFacts)) -> Row {
 
 pub(super) fn features(args: &FeaturesArgs) -> Result<(), Failure> {
     session::run(async {
-        let features = session::admin(&args.connect)?.features().await?;
+        let mut features = Vec::from_iter(session::admin(&args.connect)?.features().await?);
+        // Scripts written when this was the only feature read the first row.
+        features.sort_by_key(|(name, _)| name != METADATA_VERSION);
         let rows: Vec<Row> = features.into_iter().map(row).collect();
         if args.output == Format::Json {
             return output::json(&rows);
