@@ -58,13 +58,15 @@ fn what_a_broker_asks_for_a_client_is_part_of_its_trace() -> Result<()> {
 fn a_slow_request_is_in_the_log_and_at_the_collector_under_one_id() -> Result<()> {
     let Some((collector, mut cluster)) = start()? else { return Ok(()) };
     cluster.create_topic("orders", 1)?;
-    let (leader, controller) = (cluster.settle("orders")?[0].leader, cluster.controller()?);
-    let follower = (1..=3).find(|id| ![leader, controller].contains(id)).context("one is left")?;
+    cluster.settle("orders")?;
     let begun_ms = now_ms();
     let mut producer: Process =
         Process::start("producer", &mut cluster.command("produce orders")?, |_| None)?;
     producer.write("it has found the leader")?;
     cluster.does("consume orders --from beginning --count 1")?;
+    // On a busy machine, the leader and the ISR may have changed since the topic was created.
+    let (leader, controller) = (cluster.settle("orders")?[0].leader, cluster.controller()?);
+    let follower = (1..=3).find(|id| ![leader, controller].contains(id)).context("one is left")?;
     // Its next record waits for a follower that says nothing, until that one is in sync no more.
     cluster.halt(follower, true)?;
     producer.write("an order")?;
