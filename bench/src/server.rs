@@ -103,7 +103,7 @@ impl Everyone {
     fn foreign_since(&self, before: &Self, ours: &[u32]) -> f64 {
         let used = |(pid, now): (&u32, &f64)| now - before.processes.get(pid).unwrap_or(&0.0);
         let others = self.processes.iter().filter(|(pid, _)| !ours.contains(pid));
-        others.map(used).sum::<f64>() + self.stolen - before.stolen
+        others.map(used).sum()
     }
 }
 
@@ -125,7 +125,9 @@ pub(crate) struct Cost {
     pub(crate) client_cpu: f64,
     /// Of kernel threads, most of it writing back.
     pub(crate) kernel_cpu: f64,
-    /// Of processes that take no part, and what a hypervisor took.
+    /// Time in which a virtual CPU waited for its host. It grows with the wake-ups that the workload itself causes.
+    pub(crate) stolen_cpu: f64,
+    /// Of processes that take no part.
     pub(crate) foreign_cpu: f64,
     /// Bytes, of all processes together.
     pub(crate) server_resident: u64,
@@ -165,6 +167,7 @@ impl Meter {
             server_system: server.1 - self.server.1,
             client_cpu: own.0 + own.1 - self.own.0 - self.own.1,
             kernel_cpu: everyone.kernel - self.everyone.kernel,
+            stolen_cpu: everyone.stolen - self.everyone.stolen,
             foreign_cpu: everyone.foreign_since(&self.everyone, &ours),
             server_resident: self
                 .pids

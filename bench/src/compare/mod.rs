@@ -3,7 +3,7 @@
 //! Both are started once, in memory groups of equal size, and take turns in the order ABBA: the same
 //! generator, the same fixed bytes, each record verified when it is read back. What Kafka's virtual
 //! machine still has to compile is paid for by a warm-up. A pair during which others used more than a
-//! twentieth of the machine does not count (a tenth with three brokers each: a hypervisor takes more while they write),
+//! twentieth of the machine does not count (a tenth with three brokers each),
 //! and fewer than three pairs give no ratio.
 
 mod cgroup;

@@ -142,6 +142,13 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
             unit = figure.unit,
         )?;
     }
+    let stolen = |round: &Round| {
+        round.costs().map(|it| it.stolen_cpu).sum::<f64>()
+            / round.costs().map(|it| it.seconds).sum::<f64>()
+    };
+    let ours = median(pairs.iter().map(|(klamm, _)| stolen(klamm)));
+    let theirs = median(pairs.iter().map(|(_, kafka)| stolen(kafka)));
+    writeln!(text, "\nsteal time in cores: klamm {ours:.2}, kafka {theirs:.2}")?;
     Ok(text)
 }
 
