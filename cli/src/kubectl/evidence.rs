@@ -41,9 +41,14 @@ pub(super) fn gather(kubectl: &Kubectl, cluster: &Value, args: &LookArgs) -> Evi
     });
     facts.is_kubernetes = true;
     let mut resources = vec![cluster.clone()];
-    for kind in ["topics.klamm.io", "consumergroups.klamm.io", "users.klamm.io"] {
+    for kind in ["topics.klamm.io", "consumergroups.klamm.io", "users.klamm.io", "schemas.klamm.io"]
+    {
         match kubectl.naming(cluster, kind) {
-            Ok((found, lack)) => {
+            Ok((mut found, lack)) => {
+                // Schemas describe users' data, which does not belong in a support bundle.
+                for schema in found.iter_mut().filter(|it| it["kind"] == "Schema") {
+                    schema["spec"].take();
+                }
                 resources.extend(found);
                 if let Some(failure) = lack {
                     facts.lack(&format!("{kind} in other namespaces"), &failure.message());
