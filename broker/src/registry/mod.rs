@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use engine::metadata::SCHEMA_VERSION;
 use schemas::registry::{ApiError, Context, Decision, Request, Response, State, ValidatorCache};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use world::tasks::{Pool, blocking, spawn_local};
@@ -161,6 +162,11 @@ impl Registry {
         synced?;
         if self.node.state().image.is_copy() {
             return Ok(ApiError::not_permitted("This cluster is a read-only copy").into());
+        }
+        if self.node.state().image.feature(SCHEMA_VERSION).is_none() {
+            let message =
+                format!("Changes require {SCHEMA_VERSION} 1; hint: run `klamm cluster finalize`");
+            return Ok(ApiError::not_permitted(message).into());
         }
         access::audit_change(&self.node, session, request);
         match self.write(Arc::clone(request), Some((position, decision))).await {

@@ -32,6 +32,7 @@ fn only_implemented_features_are_supported_and_finalized() {
             let names = [
                 "group.version",
                 "klamm.metadata.version",
+                "klamm.schema.version",
                 "share.version",
                 "streams.version",
                 "transaction.version",

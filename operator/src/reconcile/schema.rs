@@ -40,6 +40,8 @@ pub(super) async fn reconcile(
         SchemaReason::ClusterNotReady
         | SchemaReason::ReferenceNotFound
         | SchemaReason::StepFailed => (RECONCILING, Next::Retry),
+        // The registry may become writable without a change to any resource.
+        SchemaReason::Refused => (STALLED, Next::Retry),
         _ => (STALLED, Next::Settled),
     };
     let ready = Condition {

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use client::admin::LevelChange;
 use futures_util::future::{join, join_all};
 
 use super::{ENABLED, get, leader_of, pause, register, schema};
@@ -89,5 +90,21 @@ fn schemas_come_back_from_the_bucket() {
             }
             assert_eq!(register(cluster, 2, "payments").await, next);
         }
+    });
+}
+
+#[test]
+fn the_registry_is_read_only_without_its_feature_level() {
+    run_with(0, &ENABLED, async |cluster| {
+        cluster.settle().await;
+        let id = register(cluster, 1, "orders").await.unwrap();
+        let admin = client::admin::Admin::new(cluster.clients());
+        admin
+            .update_feature("klamm.schema.version", 0, LevelChange::SafeDowngrade, false)
+            .await
+            .unwrap();
+        pause(cluster, 1).await;
+        assert_eq!(register(cluster, 2, "payments").await, None);
+        assert_eq!(register(cluster, 2, "orders").await, Some(id));
     });
 }

@@ -28,6 +28,9 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// Kafka's feature for share groups. Level 1 enables them (KIP-932), and 2 adds dead-letter topics (KIP-1191).
 pub const SHARE_VERSION: &str = "share.version";
 
+/// Which records the schema registry may write. Level 0 makes it read-only.
+pub const SCHEMA_VERSION: &str = "klamm.schema.version";
+
 /// The records that every build reads.
 pub(super) const LEVEL_OF_THE_FIRST: i16 = 1;
 /// [`Record::Drain`] and [`Record::Balance`].
@@ -53,6 +56,7 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
     Feature { name: STREAMS_VERSION, levels: 0..=1 },
+    Feature { name: SCHEMA_VERSION, levels: 0..=1 },
 ];
 
 /// The levels of a feature that a broker can go along with, as it says when it registers.
@@ -326,7 +330,8 @@ impl Controller<'_> {
             TRANSACTION_VERSION => (super::TRANSACTION_STATE, FeatureProblem::Transactions),
             _ => (super::CONSUMER_OFFSETS, FeatureProblem::Groups),
         };
-        let was_used = self.image.topic(topic).is_some();
+        // Older versions keep the registry's log as an ordinary topic, so nothing is lost.
+        let was_used = name != SCHEMA_VERSION && self.image.topic(topic).is_some();
         match update {
             _ if level == now => Ok(Vec::new()),
             UpdateType::Upgrade if level < now => Err(FeatureProblem::Downgrade(now)),

@@ -46,8 +46,8 @@ pub use configs::{
 pub use controller::{Controller, Decision};
 pub use features::{
     FEATURES, Feature, FeatureProblem, FeatureUpdate, GROUP_VERSION, LevelTooLow, METADATA_VERSION,
-    SHARE_VERSION, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION, UpdateFeaturesError,
-    UpdateType,
+    SCHEMA_VERSION, SHARE_VERSION, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION,
+    UpdateFeaturesError, UpdateType,
 };
 pub use health::{PartitionChanges, PartitionHealth};
 pub use heartbeat::{Heartbeat, HeartbeatReply};
