@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use engine::log::AdmitError;
-use engine::log::admit::{FAULTS_MAX, RecordFault};
+use engine::log::admit::{FAULTS_MAX, Origin, RecordFault};
 use engine::metadata::Resource;
 use schemas::Budget;
 use schemas::framing::{KEY_HEADER, VALUE_HEADER};
@@ -78,7 +78,7 @@ pub(crate) fn warn_if_disabled(state: &State) {
 
 /// What happens to a batch.
 pub(crate) enum Verdict {
-    Append,
+    Append(Origin),
     Reject(AdmitError),
     /// It cannot be validated now, for this reason.
     Retry(String),
@@ -110,6 +110,8 @@ struct Findings {
     unreadable: Option<AdmitError>,
     /// A newer state of the registry might accept a record.
     needs_sync: bool,
+    /// Set once the batch is decompressed.
+    origin: Option<Origin>,
 }
 
 impl Registry {
@@ -183,9 +185,9 @@ impl Registry {
             .rules
             .each_ref()
             .map(|rule| Some(Checker::new(&snapshot.state, rule.as_ref()?, cache)));
-        for (index, record) in
-            (0..).zip(&batch.records(Limits { output_max }).map_err(AdmitError::Packed)?)
-        {
+        let records = batch.records(Limits { output_max }).map_err(AdmitError::Packed)?;
+        findings.origin = Some(Origin::of_decompressed(batch, records.bytes()));
+        for (index, record) in (0..).zip(&records) {
             let record = record.map_err(AdmitError::Records)?;
             for ((checker, data), (part, header)) in
                 checkers.iter_mut().zip([record.key, record.value]).zip(PARTS)
@@ -217,13 +219,14 @@ impl Registry {
     }
 
     fn conclude(&self, policy: &Policy, findings: Findings) -> Verdict {
-        let Findings { faults, invalid_records, unreadable, .. } = findings;
+        let Findings { faults, invalid_records, unreadable, origin, .. } = findings;
+        let append = Verdict::Append(origin.unwrap_or(Origin::Client));
         let error = match (unreadable, faults.first()) {
             (Some(error), _) => error,
             (None, Some(first)) => {
                 AdmitError::InvalidRecord { message: first.message.clone(), faults }
             }
-            (None, None) => return Verdict::Append,
+            (None, None) => return append,
         };
         let series_max =
             usize::try_from(self.node.state().settings.broker.metrics_topics_max).unwrap_or(0);
@@ -238,6 +241,6 @@ impl Registry {
             tally.next_warning = now + WARNING_INTERVAL;
             tracing::warn!(topic = %policy.topic, rejected = policy.is_enforced, reason = error.to_string(), "schema validation failed");
         }
-        if policy.is_enforced { Verdict::Reject(error) } else { Verdict::Append }
+        if policy.is_enforced { Verdict::Reject(error) } else { append }
     }
 }

@@ -66,9 +66,10 @@ impl Validation {
         let id = produced.id;
         let is_first = !self.queues.borrow().contains_key(&id);
         if is_first {
-            let verdict = self.policy(id.topic).map_or(Some(Verdict::Append), |it| {
-                self.registry.validate_now(&it, &produced.batch)
-            });
+            let verdict =
+                self.policy(id.topic).map_or(Some(Verdict::Append(Origin::Client)), |it| {
+                    self.registry.validate_now(&it, &produced.batch)
+                });
             if let Some(verdict) = verdict {
                 return produced.execute(shard, verdict);
             }
@@ -91,7 +92,7 @@ impl Validation {
         let mut turns = Turns::after_each(16);
         let next = || self.queues.borrow_mut().get_mut(&id)?.pop_front();
         while let Some((mut produced, reply, _held)) = next() {
-            let mut verdict = Verdict::Append;
+            let mut verdict = Verdict::Append(Origin::Client);
             if let Some(policy) = self.policy(id.topic) {
                 // A steady producer can keep the queue alive after the reason for it is gone.
                 (produced.batch, verdict) =
@@ -133,15 +134,21 @@ impl Produced {
     /// Appends it without schema validation.
     #[inline]
     pub(crate) fn append(self, shard: &Rc<Shard>) -> oneshot::Receiver<AppendOutcome> {
+        self.append_as(shard, Origin::Client)
+    }
+
+    fn append_as(self, shard: &Rc<Shard>, origin: Origin) -> oneshot::Receiver<AppendOutcome> {
         match self.writer {
-            Some(writer) => transactions::append(shard, self.id, writer, self.batch, self.acks),
-            None => shard.replicas.route_append(self.id, self.batch, Origin::Client, self.acks),
+            Some(writer) => {
+                transactions::append(shard, self.id, writer, self.batch, origin, self.acks)
+            }
+            None => shard.replicas.route_append(self.id, self.batch, origin, self.acks),
         }
     }
 
     fn execute(self, shard: &Rc<Shard>, verdict: Verdict) -> oneshot::Receiver<AppendOutcome> {
         let error = match verdict {
-            Verdict::Append => return self.append(shard),
+            Verdict::Append(origin) => return self.append_as(shard, origin),
             Verdict::Reject(error) => AppendError::Refused(error).into(),
             Verdict::Retry(reason) => Refused::Unvalidated(reason),
         };

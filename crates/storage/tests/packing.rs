@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use crate::harness::{House, NOW_MS};
+use engine::log::admit::Origin;
 use engine::log::{AdmitError, LogConfig};
 use storage::AppendError;
-use wire::record::{BatchBuilder, Batches, Codec, NewRecord, Packing};
+use wire::record::{
+    Batch, BatchBuilder, Batches, Codec, Limits, NewRecord, Packing, TimestampType, batch,
+};
 
 fn packed(codec: Codec, values: &[&str]) -> BatchBuilder {
     let mut builder = House::batch(values, NOW_MS);
@@ -84,4 +87,21 @@ fn a_record_that_unpacks_to_more_than_allowed_is_refused_and_named() {
     }
     // Only what unpacks is bound: the rest is as large as it looks.
     house.append(&House::batch(&[&large], NOW_MS));
+}
+
+#[test]
+fn only_a_flawless_batch_skips_its_second_decompression() {
+    let origin = |bytes: &[u8], extra: &[u8]| {
+        let batch = Batch::parse(bytes).unwrap();
+        Origin::of_decompressed(
+            &batch,
+            &[batch.records(Limits::default()).unwrap().bytes(), extra].concat(),
+        )
+    };
+    let mut bytes = packed(Codec::Lz4, &["a", "b"]).finish();
+    assert_eq!(origin(&bytes, b""), Origin::CheckedClient);
+    assert_eq!(origin(&bytes, b"x"), Origin::Client);
+    batch::stamp_timestamp(&mut bytes, TimestampType::CreateTime, NOW_MS + 1000);
+    assert_eq!(origin(&bytes, b""), Origin::Client);
+    assert_eq!(origin(&packed(Codec::Gzip, &["a"]).finish(), b""), Origin::Client);
 }

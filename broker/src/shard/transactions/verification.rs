@@ -87,12 +87,13 @@ pub(crate) fn append(
     id: PartitionId,
     writer: Writer,
     batch: BytesMut,
+    origin: Origin,
     acks: Acks,
 ) -> oneshot::Receiver<AppendOutcome> {
     let (sender, receiver) = oneshot::channel();
     let bytes = batch.len();
     let write: Write = Box::new(move |shard, verified| match verified {
-        Ok(()) => shard.replicas.append(id, batch, Origin::Client, acks, sender),
+        Ok(()) => shard.replicas.append(id, batch, origin, acks, sender),
         Err(error) => {
             if error.code().is_retriable()
                 && let Ok(header) = Header::parse(&batch)

@@ -8,7 +8,7 @@
 
 use bytes::BytesMut;
 use wire::record::compress::check_framing;
-use wire::record::scan::{KEY_BYTES_MAX, Payload, scan};
+use wire::record::scan::{KEY_BYTES_MAX, Payload, scan, scan_decompressed};
 use wire::record::{
     Batch, BatchError, Codec, CompressError, Header, Limits, Outline, RecordError, ScanError,
     TimestampType, batch,
@@ -95,8 +95,30 @@ impl AdmitError {
 pub enum Origin {
     /// A producer: all rules.
     Client,
+    /// A producer whose batch passed [`Origin::of_decompressed`]. It is decompressed again only if a topic setting needs that.
+    CheckedClient,
     /// A coordinator of this broker: may write control batches, larger ones, and any timestamp.
     Coordinator,
+}
+
+impl Origin {
+    /// Whether the rules for producers apply.
+    pub fn is_client(self) -> bool {
+        self != Self::Coordinator
+    }
+
+    /// Checks a producer's compressed batch against its decompressed payload, which the caller needed anyway.
+    pub fn of_decompressed(batch: &Batch<'_>, payload: &[u8]) -> Self {
+        let (header, mut largest) = (batch.header(), -1);
+        // Only the decoder knows whether gzip data has several members.
+        let Ok(codec @ (Codec::Snappy | Codec::Lz4 | Codec::Zstd)) = header.codec() else {
+            return Self::Client;
+        };
+        let is_valid = check_framing(codec, batch.payload()).is_ok()
+            && scan_decompressed(header, payload, |record| largest = largest.max(record.timestamp))
+                .is_ok();
+        if is_valid && largest == header.max_timestamp { Self::CheckedClient } else { Self::Client }
+    }
 }
 
 /// A batch that may enter, as it is after stamping.
@@ -125,7 +147,7 @@ pub fn admit(
     check_header(&header, bytes.len(), origin, config)?;
     batch.verify().map_err(damaged)?;
     let walked = match origin {
-        Origin::Client => check_records(&batch, config, now_ms)?,
+        Origin::Client | Origin::CheckedClient => check_records(&batch, origin, config, now_ms)?,
         Origin::Coordinator => None,
     };
     let (largest, payload) = walked.unzip();
@@ -207,7 +229,7 @@ fn check_header(
         )));
     }
     // What a coordinator writes is bound by its own rules.
-    let allowed = if origin == Origin::Client { config.max_message_bytes } else { u32::MAX };
+    let allowed = if origin.is_client() { config.max_message_bytes } else { u32::MAX };
     check_size(header.size, allowed, config)?;
     let count = header.record_count;
     if count < 1 || header.last_offset_delta != count - 1 {
@@ -242,6 +264,7 @@ fn check_header(
 /// Validates the records, unless the topic skips that. Returns their largest timestamp.
 fn check_records(
     batch: &Batch<'_>,
+    origin: Origin,
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<Option<(i64, Payload)>, AdmitError> {
@@ -255,7 +278,7 @@ fn check_records(
         || header.timestamp_type() == TimestampType::LogAppendTime
         || header.max_timestamp > latest
         || config.timestamp_before_max_ms != i64::MAX;
-    let must_scan = config.validate_packed
+    let must_scan = (config.validate_packed && origin != Origin::CheckedClient)
         || codec == Codec::None
         || config.compact
         || config.packing.is_some_and(|packing| packing.codec != codec)

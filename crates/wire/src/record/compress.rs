@@ -141,7 +141,9 @@ pub fn decompress(
     if codec == Codec::None {
         return Ok(Cow::Borrowed(packed));
     }
-    let (bound, mut plain) = (limits.output_max, Vec::new());
+    let bound = limits.output_max;
+    // Usual records fit without growing the buffer.
+    let mut plain = Vec::with_capacity(packed.len().saturating_mul(4).min(bound));
     Decoder::new(codec, packed)
         .and_then(|decoder| decoder.take((bound as u64).saturating_add(1)).read_to_end(&mut plain))
         .map_err(|error| damaged(codec, error))?;

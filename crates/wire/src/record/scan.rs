@@ -65,6 +65,20 @@ pub fn scan_keys(
     scan_batch(batch, true, &mut |outline, key| each(outline, outline.key_len.map(|_| key)))
 }
 
+/// As [`scan`], for a payload that is already decompressed.
+///
+/// # Errors
+/// A record is malformed.
+pub fn scan_decompressed(
+    header: &Header,
+    payload: &[u8],
+    mut each: impl FnMut(&Outline),
+) -> Result<(), ScanError> {
+    Fields::new(payload, Codec::None)
+        .records(header, false, &mut |outline, _| each(outline))
+        .map(drop)
+}
+
 type Visitor<'a> = dyn FnMut(&Outline, &[u8]) + 'a;
 
 fn scan_batch(
