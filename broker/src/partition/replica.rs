@@ -12,7 +12,7 @@ use engine::replication::leader::{self, Progress, Proposal};
 use engine::replication::nearest::nearest;
 use engine::session::Wanted;
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
-use storage::{Behind, Checkpoint, CompactJob, RemoveJob};
+use storage::{Behind, Checkpoint, CompactJob, RemoveJob, TruncateJob, TruncateTicket, Truncation};
 use wire::ErrorCode;
 use wire::fetch::response::PartitionData;
 
@@ -37,7 +37,7 @@ pub(crate) enum Copied {
     /// Records are queued for the next write.
     Records,
     /// The log is to be cut: nothing is added until the checkpoints allow for it and it is
-    /// ([`Partition::carry_out_cut`]).
+    /// ([`Partition::start_truncation`]).
     Cut,
     /// What follows is in the bucket alone: the log is to begin behind that.
     Behind,
@@ -101,7 +101,11 @@ impl Partition {
         let may_lack = self.lack.is_due || (leads && self.may_lack(before));
         self.lack.is_due = may_lack && !others_lead;
         self.role = match place.leader {
-            Some(_) if self.lack.is_due || (leads && self.unsettled) => Role::Waiting,
+            Some(_)
+                if self.lack.is_due || (leads && (self.unsettled || self.log.is_truncating())) =>
+            {
+                Role::Waiting
+            }
             Some(leader) if leader == me => {
                 let end = self.log.state().end();
                 // Known even if nothing is written under it: a consumer may ask where it begins (KIP-320).
@@ -202,7 +206,10 @@ impl Partition {
     /// Whether consumers may read here although another leads: everybody knows that this replica is in sync.
     pub(crate) fn serves_far_readers(&self) -> bool {
         let Settings { has_far_readers, place, me, .. } = &self.settings;
-        *has_far_readers && matches!(self.role, Role::Follower(_)) && place.isr.contains(me)
+        *has_far_readers
+            && !self.log.is_truncating()
+            && matches!(self.role, Role::Follower(_))
+            && place.isr.contains(me)
     }
 
     /// The follower that a consumer in `rack` should rather read from.
@@ -377,9 +384,9 @@ impl Partition {
         something_stays && claimed.iter().all(|claimed| *claimed <= cut.to)
     }
 
-    /// The checkpoints allow for the cut, and no flush runs: cuts, unless the leader is another one by now.
-    pub(crate) fn carry_out_cut(&mut self) {
-        let Some(cut) = self.cut_due.take() else { return };
+    /// Starts the planned truncation, unless the leader has changed. The checkpoints must allow it, and no job may run.
+    pub(crate) fn start_truncation(&mut self) -> Option<TruncateJob> {
+        let cut = self.cut_due.take()?;
         // What is in the bucket counts for a leader as well.
         let is_due = match &cut.behind {
             Some(_) => self.lacks_tier(),
@@ -387,24 +394,34 @@ impl Partition {
         };
         let is_same_leader = self.settings.place.leader_epoch == cut.leader_epoch;
         if !is_due || !is_same_leader || self.log.failure().is_some() {
-            return;
+            return None;
         }
-        let (before, watermark) = (self.log.state().end(), self.log.state().high_watermark());
-        self.log.forget_queued();
-        let goes_behind = cut.behind.is_some();
-        let done = match cut.behind {
-            Some(behind) => self.log.begin_behind(behind),
-            None if cut.begins_anew => self.log.truncate_fully_and_start_at(cut.to),
-            None => self.log.truncate_to(cut.to).map(|_| ()),
+        let truncation = match &cut.behind {
+            Some(behind) => Truncation::Behind(behind.clone()),
+            None if cut.begins_anew => Truncation::StartAt(cut.to),
+            None => Truncation::To(cut.to),
         };
-        if let Err(error) = done {
+        // The plan keeps the checkpoints low and pauses replication. Others wait for the job as for a flush.
+        (self.cut_due, self.flushing) = (Some(cut), true);
+        self.log.forget_queued();
+        Some(self.log.truncate_job(truncation))
+    }
+
+    pub(crate) fn complete_truncation(&mut self, ticket: TruncateTicket) {
+        self.flushing = false;
+        self.jobs_done.notify_waiters();
+        let Some(cut) = self.cut_due.take().filter(|_| !self.gone) else { return };
+        let (before, watermark) = (self.log.state().end(), self.log.state().high_watermark());
+        let goes_behind = cut.behind.is_some();
+        if let Err(error) = self.log.truncated(ticket) {
             tracing::error!(partition = %self.name(), %error, "cannot truncate the log");
             return;
         }
         let to = self.log.state().end();
         self.unsettled = cut.begins_anew;
         self.damaged_from = self.damaged_from.filter(|from| *from < cut.to && !cut.begins_anew);
-        self.lack.is_due &= !goes_behind;
+        // A leader change during the job has made its own decision.
+        self.lack.is_due &= !goes_behind || self.settings.place.leader_epoch != cut.leader_epoch;
         if goes_behind {
             tracing::info!(
                 partition = %self.name(), from = before, to,

@@ -106,7 +106,8 @@ fn a_record_whose_epoch_has_rotted_is_cut_off_to_be_copied_again() {
     settings.place.isr = vec![BrokerId(1)];
     partition.configure(settings);
     assert!(partition.cut_damage());
-    partition.carry_out_cut();
+    let job = partition.start_truncation().expect("it is planned");
+    partition.complete_truncation(job.run());
     assert_eq!(partition.log.state().end(), 1);
 }
 
@@ -249,4 +250,20 @@ fn what_a_full_disk_has_taken_of_a_round_is_acknowledged() {
     assert!(matches!(first.try_recv(), Ok(Ok(_))));
     let refused = second.try_recv();
     assert!(matches!(refused, Ok(Err(Refused::Append(AppendError::DiskFull { .. })))));
+}
+
+#[test]
+fn a_replica_elected_during_a_truncation_leads_only_after_it() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut partition = follower(&folder.path().join("data"));
+    assert_eq!(copy(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
+    partition.plan_cut(1, false, false);
+    let job = partition.start_truncation().expect("it is planned");
+    let mut settings = partition.settings.clone();
+    (settings.place.leader, settings.place.leader_epoch) = (Some(BrokerId(2)), LeaderEpoch(1));
+    partition.configure(settings);
+    assert!(!partition.is_leader() && !partition.lead_at_last());
+    partition.complete_truncation(job.run());
+    assert!(partition.lead_at_last());
+    assert_eq!(partition.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 1)));
 }

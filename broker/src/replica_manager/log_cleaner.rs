@@ -28,15 +28,14 @@ impl ReplicaManager {
         }
     }
 
-    async fn compact(&self, partition: &PartitionRef) {
+    async fn compact(self: &Rc<Self>, partition: &PartitionRef) {
         let keys_bytes_max = self.logs.cleaner_bytes_max();
-        let job = {
-            let (mut partition, now) = (partition.borrow_mut(), self.now());
-            // What comes next would do that too, but nothing may come.
-            let lag_max_ms = partition.settings.log.compaction_lag_max_ms;
-            partition.log.seal(lag_max_ms, now);
-            partition.compact_job(now, keys_bytes_max)
-        };
+        // The next append would roll too, but there may be none.
+        let lag_max_ms = partition.borrow().settings.log.compaction_lag_max_ms;
+        if partition.borrow().log.is_roll_due(lag_max_ms, self.now()) {
+            self.roll(partition).await;
+        }
+        let job = partition.borrow_mut().compact_job(self.now(), keys_bytes_max);
         let Some(mut job) = job else {
             // That may be what it waits for.
             return flush(&self.logs, partition);

@@ -23,7 +23,8 @@ use crate::ids::PartitionId;
 use crate::log_manager::{REPAIR_HINT, strays};
 use crate::metadata::State;
 use crate::partition::{
-    FLUSHED_TOGETHER_MIN, Missing, Partition, PartitionRef, Settings, jobs_ended, resume_flush,
+    FLUSHED_TOGETHER_MIN, Missing, Partition, PartitionRef, Settings, current_flush_ended,
+    jobs_ended, resume_flush,
 };
 
 /// A log that could not be opened.
@@ -256,7 +257,13 @@ impl ReplicaManager {
             if !settled(&replicas, &name).await {
                 return;
             }
-            while partition.borrow_mut().begins_to_remove() {
+            loop {
+                while partition.borrow().log.is_truncating() {
+                    current_flush_ended(&partition).await;
+                }
+                if !partition.borrow_mut().begins_to_remove() {
+                    break;
+                }
                 job = job.sparing(&partition.borrow().log);
                 let is_done = remove(&replicas, &name, job.clone()).await;
                 partition.borrow_mut().removed();

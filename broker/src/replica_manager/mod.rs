@@ -257,7 +257,7 @@ impl ReplicaManager {
         if let Some(why) = self.logs.disk_failure.why() {
             return Err(AppendError::Failed(why.to_owned()).into());
         }
-        if origin == Origin::Client && self.logs.storage.is_full() {
+        if origin.is_client() && self.logs.storage.is_full() {
             let bucket = self.listener.upgrade().and_then(|it| it.upload_error());
             return Err(Refused::StorageLimit { bucket });
         }
@@ -265,7 +265,7 @@ impl ReplicaManager {
         if !partition.is_leader() || !self.membership.may_lead(now) {
             return Err(Missing::NotLeader.into());
         }
-        if origin == Origin::Client && partition.settings.is_copy {
+        if origin.is_client() && partition.settings.is_copy {
             return Err(Refused::Copy);
         }
         partition.enough_replicas(acks)
@@ -383,6 +383,9 @@ impl ReplicaManager {
             }
             for partition in self.open_partitions() {
                 if retain {
+                    if partition.borrow().log.has_expired(now) {
+                        self.roll(&partition).await;
+                    }
                     self.retain(&partition, now);
                 }
                 partition.borrow_mut().rest(now, IDLE);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::TopicPartition;
 use storage::Checkpoint;
-use world::tasks::{Turns, spawn_local};
+use world::tasks::{Pool, Turns, blocking, spawn_local};
 
 use super::{ReplicaManager, WRITES_AT_ONCE};
 use crate::partition::{PartitionRef, jobs_ended};
@@ -34,9 +34,7 @@ pub(crate) async fn cut(replicas: &Rc<ReplicaManager>, due: &[PartitionRef]) {
     for partition in due {
         // A flush would write down what is cut, a removal meet files of a log that begins anew.
         jobs_ended(partition).await;
-        let before = partition.borrow().log.size_bytes();
-        partition.borrow_mut().carry_out_cut();
-        replicas.logs.storage.remove(before.saturating_sub(partition.borrow().log.size_bytes()));
+        truncate(replicas, partition).await;
         if let Some(why) = partition.borrow().log.failure() {
             replicas.logs.disk_failure.tell(why);
         }
@@ -58,6 +56,21 @@ pub(crate) async fn cut(replicas: &Rc<ReplicaManager>, due: &[PartitionRef]) {
         }
         let id = partition.borrow().id;
         replicas.notify(|listener| listener.on_truncated(id));
+    }
+}
+
+async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef) {
+    let Some(job) = partition.borrow_mut().start_truncation() else { return };
+    let ticket = blocking(&*replicas.node.world.tasks, Pool::Flush, move || job.run()).await;
+    let before = partition.borrow().log.size_bytes();
+    partition.borrow_mut().complete_truncation(ticket);
+    replicas.logs.storage.remove(before.saturating_sub(partition.borrow().log.size_bytes()));
+    // Flushes were skipped meanwhile.
+    replicas.list(partition);
+    // If it was elected meanwhile, it does not wait for the other partitions.
+    let begins_to_lead = partition.borrow_mut().lead_at_last();
+    if begins_to_lead {
+        replicas.settle_in(partition);
     }
 }
 

@@ -18,6 +18,8 @@ use crate::partition::{PartitionRef, current_flush_ended, flush_all};
 const STALL: Duration = Duration::from_millis(10);
 /// How long all writes use the pool after a stall.
 const STALL_BACKOFF: Duration = Duration::from_secs(1);
+/// How long a background task waits for a new segment.
+const ROLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this many bytes, a shard flushes and checkpoints without waiting for the timers.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
 /// A batch counts as verified for one to two of these intervals.
@@ -51,6 +53,19 @@ impl ReplicaManager {
             }
             partition.borrow_mut().is_writing = false;
         }))
+    }
+
+    /// Starts a new segment in the write pool. If a write is running, the next one does so instead.
+    pub(crate) async fn roll(self: &Rc<Self>, partition: &PartitionRef) {
+        partition.borrow_mut().log.request_roll();
+        if let Some(write) = self.start_write(partition) {
+            // Under steady load, the task goes on with further writes.
+            tokio::select! {
+                biased;
+                _ = write => {}
+                () = self.node.world.clock.sleep(ROLL_TIMEOUT) => {}
+            }
+        }
     }
 
     fn write_or_offload(&self, partition: &PartitionRef) -> Option<WriteJob> {

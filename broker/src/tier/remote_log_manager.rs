@@ -134,7 +134,7 @@ impl RemoteLogManager {
             return false;
         }
         let (replicas, now) = (&self.replicas, self.replicas.now());
-        let (start_moved, is_unnoted) = {
+        let (start_moved, is_unnoted, must_roll) = {
             let mut partition = partition.borrow_mut();
             let is_needed = self.compacts(&partition)
                 && is_copied(&partition)
@@ -142,15 +142,21 @@ impl RemoteLogManager {
             partition.log.compact_before_copy(is_needed, now);
             let age_ms = partition.settings.copy_lag_max_ms;
             // Followers as well: what is not sealed cannot leave their disks.
-            let is_sealed = is_copied(&partition) && partition.log.seal(age_ms, now);
+            let must_roll = is_copied(&partition) && partition.log.is_roll_due(age_ms, now);
             // A flush that ran at that moment has not written what was known of producers, and may be the last one.
-            let is_unnoted = is_sealed || partition.log.owes_snapshots();
-            (partition.follow_tier(), is_unnoted)
+            let is_unnoted = partition.log.owes_snapshots();
+            (partition.follow_tier(), is_unnoted, must_roll)
         };
         if let Some(removal) = start_moved {
             replicas.remove(partition, removal);
         }
-        if is_unnoted {
+        if must_roll {
+            let (replicas, partition) = (Rc::clone(replicas), Rc::clone(partition));
+            spawn_local(async move {
+                replicas.roll(&partition).await;
+                flush(&replicas.logs, &partition);
+            });
+        } else if is_unnoted {
             flush(&replicas.logs, partition);
         }
         let may_lead = replicas.membership.may_lead(now);

@@ -34,6 +34,7 @@ pub use job::{
 };
 pub use log_dir::{Checkpoint, FoundPartition, LogDir, Recovered, Truncated};
 pub use partition_log::{
-    Admitted, Behind, PartitionLog, Read, ReadRequest, TimestampQuery, Written, detached,
+    Admitted, Behind, PartitionLog, Read, ReadRequest, TimestampQuery, TruncateJob, TruncateTicket,
+    Truncation, Written, detached,
 };
 pub use tier::{BucketPass, BucketSegment, CopyJob, Inspection, ReadBucket};

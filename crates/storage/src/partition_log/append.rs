@@ -73,7 +73,7 @@ impl PartitionLog {
                 is_duplicate: true,
             });
         }
-        if origin == Origin::Client
+        if origin.is_client()
             && let Some(repacked) = admit::repack(&bytes, &accepted, &self.config)?
         {
             bytes = repacked;
@@ -293,7 +293,10 @@ impl PartitionLog {
             let active = segment.active(ahead as u64, self.config.index_interval_bytes);
             roll::must_roll(&active, &incoming, &self.config, now.wall_ms)
         };
-        let first = &queue[0].header;
+        let must_roll = self.is_roll_requested();
+        let Some(Queued { header: first, .. }) = queue.first() else {
+            return (must_roll.then(|| self.state.end()), 0);
+        };
         let fitting = |segment: &Segment| {
             let (mut count, mut size) = (1, first.size);
             while let Some(next) = queue.get(count)
@@ -306,7 +309,9 @@ impl PartitionLog {
         };
         match self.segments.back() {
             // If the log starts within the batch, its empty segment starts too late.
-            Some(active) if first.base_offset >= active.base && !rolls(active, 0, first) => {
+            Some(active)
+                if !must_roll && first.base_offset >= active.base && !rolls(active, 0, first) =>
+            {
                 (None, fitting(active))
             }
             Some(_) | None => {

@@ -25,7 +25,8 @@ impl PartitionLog {
     pub fn compact_job(&mut self, now: Now, keys_bytes_max: usize) -> Option<CompactJob> {
         // Also when there is nothing to do: it counts from when on it was looked at.
         let covers_from = self.covers_from(now);
-        if self.compaction.is_some() || self.is_due || self.failure.is_some() {
+        if self.compaction.is_some() || self.is_due || self.is_truncating || self.failure.is_some()
+        {
             return None;
         }
         let bound = self.last_stable_offset().min(self.recovery_point);

@@ -28,7 +28,7 @@ impl PartitionLog {
     /// out already. Run it on `Pool::Flush`.
     pub fn flush_job(&mut self) -> Option<FlushJob> {
         let is_clean = !self.has_unsynced();
-        if is_clean || self.unsynced.in_flight || self.failure.is_some() {
+        if is_clean || self.is_truncating || self.unsynced.in_flight || self.failure.is_some() {
             return None;
         }
         if self.unsynced.since_snapshot >= SNAPSHOT_EVERY_BYTES {

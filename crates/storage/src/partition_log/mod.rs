@@ -6,7 +6,7 @@
 //! | writes on another thread | `staged` |
 //! | batches out: from memory, or as a job | `read` |
 //! | what makes written bytes safe; the end of a log's use | `flush` |
-//! | the end goes back (a follower that diverged) | `truncate` |
+//! | the end goes back (a follower that diverged) | `truncate`, `truncate_job` |
 //! | records with a newer one for their key go | `compact` |
 //! | the start goes forward (retention, DeleteRecords); deletion | `remove` |
 //! | old segments go to a bucket; a log begins behind them | `tier` |
@@ -41,10 +41,12 @@ mod remove;
 mod staged;
 mod tier;
 mod truncate;
+mod truncate_job;
 
 use append::Queued;
 pub use append::detached;
 pub use tier::Behind;
+pub use truncate_job::{TruncateJob, TruncateTicket, Truncation};
 
 /// Bytes of recent records that a log keeps in memory unless its owner says otherwise.
 pub const TAIL_CAP_DEFAULT: usize = 1 << 20;
@@ -72,6 +74,9 @@ pub struct PartitionLog {
     copied: BytesMut,
     /// The first batches of the queue, while a job writes them.
     staged: Option<Box<staged::Staged>>,
+    /// The base offset of a segment that the next write job seals.
+    roll_requested: Option<Offset>,
+    is_truncating: bool,
     /// See [`Self::set_has_readers`].
     has_readers: bool,
     unsynced: Unsynced,
@@ -97,7 +102,7 @@ pub struct PartitionLog {
 }
 
 /// What the next flush has to do besides syncing segments.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Unsynced {
     /// The folder is new: its parent must be synced.
     folder: bool,
@@ -219,6 +224,8 @@ impl PartitionLog {
             topic_file,
             files,
             staged: None,
+            roll_requested: None,
+            is_truncating: false,
             has_readers: true,
             dir: parts.dir,
             partition: parts.partition,

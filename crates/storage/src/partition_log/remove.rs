@@ -11,6 +11,9 @@ impl PartitionLog {
     /// Plans retention and lets go of segments that are due; the start moves. `None` if none is. Run the
     /// job on `Pool::Clean`, after the checkpoints were written. Flush the log if it [`Self::owes_snapshots`] then.
     pub fn retain(&mut self, now: Now) -> Option<RemoveJob> {
+        if self.is_truncating {
+            return None;
+        }
         self.is_due = false;
         let (facts, copied) = (self.facts(), self.tiered);
         let plan = retain::plan(&facts, &self.state, copied, &self.config, now.wall_ms)?;
@@ -32,10 +35,16 @@ impl PartitionLog {
         self.let_go(due.take_while(|(one, next)| one.end <= start || next.base <= noted).count())
     }
 
+    /// Whether every segment has expired. [`Self::retain`] would then block to create an empty one.
+    pub fn has_expired(&self, now: Now) -> bool {
+        retain::plan(&self.facts(), &self.state, self.tiered, &self.config, now.wall_ms)
+            .is_some_and(|plan| plan.segments == self.segments.len())
+    }
+
     /// Moves the start forward (DeleteRecords, or the leader's start), at most to the high watermark, and
     /// lets go of segments below it. Write the checkpoints before you acknowledge it.
     pub fn advance_start(&mut self, to: Offset) -> Option<RemoveJob> {
-        if !self.state.advance_start(to) {
+        if self.is_truncating || !self.state.advance_start(to) {
             return None;
         }
         self.unsynced.epochs |= self.epochs.truncate_start(self.state.start());
@@ -69,7 +78,7 @@ impl PartitionLog {
 
     /// Begins a segment behind all that was written; says whether that worked. If not, it is tried again.
     pub(super) fn begin_next_segment(&mut self, now: Now) -> bool {
-        if self.staged.is_some() {
+        if self.staged.is_some() || self.is_truncating {
             return false;
         }
 

@@ -29,10 +29,11 @@ impl PartitionLog {
     /// Returns a job for the next write, if it has at least `min_bytes` or must open a file. Call [`Self::write`] after
     /// the job, or at once if there is none, and repeat while batches are queued.
     pub fn write_job(&mut self, min_bytes: usize, now: Now) -> Option<WriteJob> {
-        if self.queue.is_empty() || self.staged.is_some() {
+        if (self.queue.is_empty() && !self.is_roll_requested()) || self.staged.is_some() {
             return None;
         }
         let (new_base, count) = self.plan_run(&self.queue, now);
+        self.roll_requested = None;
         let is_small = count == self.queue.len() && self.queued_bytes() < min_bytes;
         let (open, position): (Open, u64) = match (new_base, self.segments.back()) {
             // The empty segment must be removed first. This only follows a truncation or a gap.
@@ -57,6 +58,19 @@ impl PartitionLog {
         Some(job)
     }
 
+    /// Makes the next [`Self::write_job`] start a new segment, even if no batch is queued.
+    pub fn request_roll(&mut self) {
+        self.roll_requested = self.segments.back().filter(|it| it.size > 0).map(|it| it.base);
+    }
+
+    pub(super) fn is_roll_requested(&self) -> bool {
+        let is_requested = self
+            .segments
+            .back()
+            .is_some_and(|it| Some(it.base) == self.roll_requested && it.size > 0);
+        is_requested && !self.is_truncating && self.failure.is_none()
+    }
+
     fn create_segment(&self, base: Offset) -> Open {
         let (disk, dir, topic_id) = (Arc::clone(&self.disk), self.dir.clone(), self.topic_id);
         let topic_file = self.segments.is_empty().then(|| Arc::clone(&self.topic_file));
@@ -77,6 +91,16 @@ impl PartitionLog {
             self.adopt(file, new_base);
             written
         });
+        if count == 0 {
+            if let Err(error) = &written {
+                tracing::warn!(partition = %self.partition, %error, "cannot roll a new segment");
+            }
+            return Ok(Written {
+                end: self.state.end(),
+                bytes: 0,
+                rolled: usize::from(written.is_ok()),
+            });
+        }
         let mut queue = std::mem::take(&mut self.queue);
         if let Err(error) = written {
             self.copied.clear();

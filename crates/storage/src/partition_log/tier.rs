@@ -91,12 +91,16 @@ impl PartitionLog {
     /// Begins another segment if the active one holds a record that was written `age_ms` ago or earlier, so that it can be
     /// copied, or compacted. Flush the log then.
     pub fn seal(&mut self, age_ms: i64, now: Now) -> bool {
-        let is_due = self.segments.back().is_some_and(|active| {
+        self.is_roll_due(age_ms, now) && self.failure.is_none() && self.begin_next_segment(now)
+    }
+
+    /// Whether the active segment holds a record that was written at least `age_ms` ago.
+    pub fn is_roll_due(&self, age_ms: i64, now: Now) -> bool {
+        self.segments.back().is_some_and(|active| {
             // One from the future does not wait until then: a clock was ahead, and nobody knows how old it is.
             let young = active.created_ms..active.created_ms.saturating_add(age_ms);
             active.size > 0 && !young.contains(&now.wall_ms)
-        });
-        is_due && self.failure.is_none() && self.begin_next_segment(now)
+        })
     }
 
     /// The first offset that is here. What lies before it, from the log's start on, is in the bucket.

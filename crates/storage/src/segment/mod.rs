@@ -41,6 +41,7 @@ pub(crate) fn largest_timestamp(header: &Header) -> i64 {
 }
 
 /// A segment, as its owner sees it.
+#[derive(Clone)]
 pub(crate) struct Segment {
     /// Offset in its name.
     pub base: Offset,
