@@ -49,9 +49,8 @@ jobs:
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
           for arch in amd64 arm64; do
-            docker load --input dist/*-"$arch".image.tar.gz
-            docker tag "$image" "$image-$arch"
-            docker push "$image-$arch"
+            zstd --decompress --stdout dist/*-"$arch".image.tar.zst > image.tar
+            skopeo copy --dest-compress-format zstd --dest-compress-level 19 oci-archive:image.tar "docker://$image-$arch"
           done
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
           for chart in dist/*.tgz; do helm push "$chart" "oci://$repository/charts"; done

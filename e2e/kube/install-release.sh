@@ -9,7 +9,7 @@ trap '"$testbed" down; rm -rf "$work"' EXIT
 cp "${1:?name the directory that cargo xtask dist wrote}"/* "$work"
 cd "$work"
 sha256sum --check --quiet SHA256SUMS
-gunzip ./*.image.tar.gz
+zstd --decompress --quiet ./*.image.tar.zst
 tar --extract --file klamm-*-linux-*.tar.gz
 head --bytes 75000000 /dev/urandom | base64 --wrap 1000 >sent
 export PATH=$work:$PATH

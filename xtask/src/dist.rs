@@ -14,6 +14,7 @@ use crate::image;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The largest compressed image that may be released.
 const IMAGE_BYTES_MAX: usize = 25_000_000;
+const IMAGE_ZSTD_LEVEL: i32 = 19;
 
 /// Build the binary archive, image, charts, install.yaml, SBOM and checksums of a release.
 #[derive(clap::Args)]
@@ -60,9 +61,10 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
         Some(binary) => binary.clone(),
         None => image::build(root, arch, "shipped")?,
     };
-    let image = gzip(&image::package(&format!("{repository}:{VERSION}"), arch, "klamm", &binary)?)?;
+    let image = image::package(&format!("{repository}:{VERSION}"), arch, "klamm", &binary)?;
+    let image = zstd::bulk::compress(&image, IMAGE_ZSTD_LEVEL)?;
     let image_bytes = image.len();
-    files.insert(format!("{stem}.image.tar.gz"), image);
+    files.insert(format!("{stem}.image.tar.zst"), image);
     files.insert(format!("{stem}.tar.gz"), binary_archive(root, &binary)?);
     let sums: String =
         files.iter().map(|(name, bytes)| format!("{}  {name}\n", image::digest(bytes))).collect();
