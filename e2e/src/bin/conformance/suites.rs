@@ -59,7 +59,10 @@ impl Suite {
             Self::KafkaGo(_) => {
                 "message.max.bytes=200000000\ngroup.initial.rebalance.delay.ms=3000"
             }
-            Self::Librdkafka(..) => "num.partitions=4\ngroup.initial.rebalance.delay.ms=3000",
+            // Test 0052 writes timestamps from 1970, which retention could delete before they are read.
+            Self::Librdkafka(..) => {
+                "log.retention.ms=-1\nnum.partitions=4\ngroup.initial.rebalance.delay.ms=3000"
+            }
         }
     }
 
