@@ -63,9 +63,9 @@ fn a_job_rolls_a_log_with_or_without_queued_batches() {
         let mut house = filled(small(), 1);
         let end = house.log.state().end();
         house.log.request_roll();
-        assert!(!queues_first || queue(&mut house, 0));
+        assert!(!queues_first || queue(&mut house, end));
         house.log.write_job(usize::MAX, now()).unwrap().run();
-        assert!(queues_first || queue(&mut house, 0));
+        assert!(queues_first || queue(&mut house, end));
         assert_eq!(house.log.write(now()).unwrap().rolled, 1);
         assert!(house.log.write_job(usize::MAX, now()).is_none());
         house.log.write(now()).unwrap();
