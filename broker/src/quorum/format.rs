@@ -212,3 +212,22 @@ pub(super) fn scan(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
     }
     Ok(scan)
 }
+
+/// The consecutive intact entries from the index `first` on, even if something before them is corrupt.
+pub(super) fn salvage(bytes: &Bytes, path: &Path, first: u64) -> Result<Vec<Entry>, StoreError> {
+    if let Err(error @ StoreError::Newer { .. }) = header(Kind::Log, bytes, path) {
+        return Err(error);
+    }
+    let unreadable = |source| StoreError::Unreadable { path: path.to_owned(), source };
+    let mut position = (0..bytes.len().saturating_sub(ENTRY_HEADER_BYTES))
+        .find(|at| long(bytes, at + 4) == first && entry_at(bytes, *at).is_some())
+        .unwrap_or(bytes.len());
+    let mut entries = Vec::new();
+    while let Some((index, payload)) = entry_at(bytes, position)
+        && index == first + entries.len() as u64
+    {
+        position += ENTRY_HEADER_BYTES + payload.len();
+        entries.push(Entry::from_bytes(payload).map_err(unreadable)?);
+    }
+    Ok(entries)
+}

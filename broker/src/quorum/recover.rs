@@ -17,7 +17,7 @@ use wire::Uuid;
 use world::{Disk, OpenMode, World};
 
 use super::codec::Code;
-use super::format::{Kind, Scan, StoreError, log_head, scan, seal, unseal};
+use super::format::{Kind, StoreError, log_head, salvage, scan, seal, unseal};
 use super::history::{self, History};
 use super::proposal::{Entry, LogId, Membership, StoredMembership, Vote, Voter};
 use super::state_machine::Meta;
@@ -235,13 +235,10 @@ fn replay(disk: &dyn Disk, folder: &Path, node: BrokerId) -> Result<Replayed, Re
         membership = meta.last_membership.membership().clone();
     }
     let entries = match read(disk, folder, Kind::Log)? {
-        Some((bytes, path)) => readable_entries(&bytes, &path)?.entries,
+        Some((bytes, path)) => readable_entries(&bytes, &path, last)?,
         None => Vec::new(),
     };
-    for (_, Entry { log_id, payload }) in entries {
-        if last.is_some_and(|last: LogId| log_id.index <= last.index) {
-            continue;
-        }
+    for Entry { log_id, payload } in entries {
         match payload {
             EntryPayload::Blank => {}
             // As in `state_machine.rs`: one that was decided on another state is void.
@@ -267,10 +264,13 @@ fn changed_ms(disk: &dyn Disk, folder: &Path) -> io::Result<i64> {
     Ok(newest)
 }
 
-/// The log up to its first corrupt entry.
-fn readable_entries(bytes: &Bytes, path: &Path) -> Result<Scan, StoreError> {
-    match scan(bytes, path) {
-        Err(StoreError::DamagedEntry { position, .. }) => scan(&bytes.slice(..position), path),
-        scanned => scanned,
-    }
+/// The entries after the snapshot, up to the first corrupt one.
+fn readable_entries(
+    bytes: &Bytes,
+    path: &Path,
+    snapshot: Option<LogId>,
+) -> Result<Vec<Entry>, StoreError> {
+    let entries = salvage(bytes, path, snapshot.map_or(0, |last| last.index + 1))?;
+    // Entry 0 only names the first voters, which a recovery replaces.
+    if entries.is_empty() && snapshot.is_none() { salvage(bytes, path, 1) } else { Ok(entries) }
 }

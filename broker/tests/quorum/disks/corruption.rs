@@ -208,3 +208,22 @@ fn a_missing_identity_and_a_wrong_leader_epoch_are_repaired_without_loss() {
         is_whole(cluster).await;
     });
 }
+
+#[test]
+fn recovery_keeps_all_metadata_if_the_header_or_first_entry_is_corrupt() {
+    for position in [0, 14, 40] {
+        run_with(1, &[], async |cluster| {
+            prepare(cluster, &[1]).await;
+            let (simulation, host) = (&cluster.simulation, cluster.host(1));
+            simulation
+                .disk(host)
+                .rot(Path::new("/data/__cluster_metadata/quorum.log"), position, 0)
+                .unwrap();
+            let recovery = broker::Recovery::open(&simulation.world(host), Path::new("/data"));
+            recovery.unwrap().carry_out().unwrap();
+            cluster.start(1);
+            cluster.settle().await;
+            is_whole(cluster).await;
+        });
+    }
+}
