@@ -328,7 +328,7 @@ fn pairs<C: Contestant>(
     )
 }
 
-/// One turn: single records, bulk produce and fetch, and single records again after the bulk topic is deleted.
+/// One turn: latency, single records, bulk produce and fetch, and latency again after the bulk topic is deleted.
 fn round(
     args: &Args,
     mode: Mode,
@@ -363,7 +363,8 @@ fn measure_latency(target: &Target, mode: Mode, seconds: u64) -> Result<Measured
         seconds,
         warm_up: 1,
         record_bytes: RECORD_BYTES,
-        batch_records: 1,
+        // With a request for each record, Kafka falls seconds behind on two cores.
+        batch_records: 10,
     })
 }
 

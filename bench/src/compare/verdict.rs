@@ -12,6 +12,8 @@ pub(crate) const FOREIGN_MAX: f64 = 0.05;
 /// Fewer pairs say nothing.
 pub(crate) const PAIRS_MIN: usize = 3;
 const RESAMPLES: usize = 10_000;
+/// A higher median latency measures a growing backlog.
+const OVERLOADED_MS: f64 = 100.0;
 
 /// A bound for the ratio of Klamm to Kafka.
 #[derive(Clone, Copy)]
@@ -126,9 +128,14 @@ pub(crate) fn table(pairs: &[(Round, Round)]) -> Result<String> {
     let mut text = String::from(
         "| figure | klamm | kafka | ratio [95 %] | target |\n | --- | --- | --- | --- | --- |\n",
     );
+    let kafka_p50 = median(pairs.iter().map(|(_, kafka)| kafka.latency.p50_ms));
     for figure in FIGURES {
         let ours = median(pairs.iter().map(|(klamm, _)| (figure.of)(klamm)));
         let theirs = median(pairs.iter().map(|(_, kafka)| (figure.of)(kafka)));
+        if figure.unit == "ms" && kafka_p50 > OVERLOADED_MS {
+            writeln!(text, "| {} | {ours:.3} ms | overloaded | | |", figure.name)?;
+            continue;
+        }
         let ratios: Vec<f64> =
             pairs.iter().map(|(klamm, kafka)| (figure.of)(klamm) / (figure.of)(kafka)).collect();
         let (low, high) = interval(&ratios);
