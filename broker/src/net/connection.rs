@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ pub(crate) enum Reply {
     /// The response, length prefix included, in pieces.
     Send(Vec<Bytes>),
     /// The same, with an empty piece in the place of each file range.
-    SendFiles(Vec<Bytes>, Vec<storage::FileRange>),
+    SendFiles(Vec<Bytes>, Vec<storage::FileRange>, Arc<dyn world::tasks::Tasks>),
     /// No response at all (acks=0).
     Silent,
     /// The connection must end: the reason is logged.
@@ -332,8 +333,8 @@ where
                 self.stream.reset_when_dropped(false);
             }
             match reply {
-                Reply::SendFiles(segments, ranges) => {
-                    self.output.push_with_ranges(segments, ranges);
+                Reply::SendFiles(segments, ranges, tasks) => {
+                    self.output.push_with_ranges(segments, ranges, &tasks);
                 }
                 Reply::Send(segments) => {
                     for segment in segments {

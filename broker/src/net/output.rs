@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use futures_util::future::LocalBoxFuture;
 use storage::FileRange;
 use world::Stream;
+use world::tasks::{Pool, Tasks, blocking};
 
 /// Segments given to one `writev`; Linux takes 1024.
 const SLICES_MAX: usize = 64;
@@ -19,7 +22,9 @@ const BYTES_PER_TURN: usize = 1 << 20;
 pub(crate) struct Output {
     /// An empty segment stands for the next of `ranges`.
     segments: VecDeque<Bytes>,
-    ranges: VecDeque<FileRange>,
+    ranges: VecDeque<(FileRange, Arc<dyn Tasks>)>,
+    /// Replaces the first range after its pages were evicted.
+    reading: Option<LocalBoxFuture<'static, io::Result<Vec<Bytes>>>>,
     bytes: usize,
 }
 
@@ -33,7 +38,12 @@ impl Output {
     }
 
     /// Queues a response whose empty segments stand for `ranges`.
-    pub(crate) fn push_with_ranges(&mut self, segments: Vec<Bytes>, ranges: Vec<FileRange>) {
+    pub(crate) fn push_with_ranges(
+        &mut self,
+        segments: Vec<Bytes>,
+        ranges: Vec<FileRange>,
+        tasks: &Arc<dyn Tasks>,
+    ) {
         assert_eq!(segments.iter().filter(|it| it.is_empty()).count(), ranges.len());
         self.bytes += segments
             .iter()
@@ -41,7 +51,7 @@ impl Output {
             .chain(ranges.iter().map(FileRange::remaining))
             .sum::<usize>();
         self.segments.extend(segments);
-        self.ranges.extend(ranges);
+        self.ranges.extend(ranges.into_iter().map(|range| (range, Arc::clone(tasks))));
     }
 
     /// Bytes that wait.
@@ -87,10 +97,24 @@ impl Output {
         stream: &mut dyn Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let range = self.ranges.front_mut().expect("each empty segment has a range");
-        match ready!(range.poll_send(stream, cx))? {
-            0 => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
-            sent => self.bytes -= sent,
+        if let Some(reading) = &mut self.reading {
+            let pieces = ready!(reading.as_mut().poll(cx))?;
+            self.reading = None;
+            self.segments.pop_front();
+            pieces.into_iter().rev().for_each(|piece| self.segments.push_front(piece));
+            return Poll::Ready(Ok(()));
+        }
+        let (range, _) = self.ranges.front_mut().expect("each empty segment has a range");
+        match ready!(range.poll_send(stream, cx)) {
+            Ok(0) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+            Err(error) if error.kind() == io::ErrorKind::Other => {
+                let (range, tasks) = self.ranges.pop_front().expect("it was just used");
+                self.reading = Some(Box::pin(async move {
+                    blocking(&*tasks, Pool::Read, move || range.read_rest()).await
+                }));
+                return Poll::Ready(Ok(()));
+            }
+            sent => self.bytes -= sent?,
         }
         if range.remaining() == 0 {
             self.ranges.pop_front();

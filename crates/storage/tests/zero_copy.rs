@@ -142,3 +142,16 @@ fn a_pending_send_counts_against_the_open_file_limit() {
         assert!(whole(&mut house).is_some());
     });
 }
+
+#[test]
+fn the_rest_of_a_range_can_be_read_unless_it_is_corrupt() {
+    run(async |mut it| {
+        let [mut sound, corrupt] = [(); 2].map(|()| range(&mut it.house, 3, 9, 1 << 20).unwrap());
+        let expected = it.house.read(3, sound.remaining()).unwrap().concat();
+        let mut bytes = it.send_part(&mut sound).await.unwrap();
+        bytes.extend(sound.read_rest().unwrap().concat());
+        assert!(bytes == expected);
+        it.disk.rot(&last_log(&it.house).0, 420_000, 0).unwrap();
+        assert!(corrupt.read_rest().is_err());
+    });
+}

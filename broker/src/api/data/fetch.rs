@@ -69,7 +69,9 @@ pub(crate) async fn handle(call: RequestContext, body: Body) -> Reply {
         *last = Bytes::from_owner(Last { bytes: std::mem::take(last), _held: held });
     }
     match reply {
-        Reply::Send(pieces) if !ranges.is_empty() => Reply::SendFiles(pieces, ranges),
+        Reply::Send(pieces) if !ranges.is_empty() => {
+            Reply::SendFiles(pieces, ranges, call.node().world.tasks.clone())
+        }
         reply => reply,
     }
 }

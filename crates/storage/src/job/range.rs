@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use bytes::{Buf, Bytes};
 use engine::Offset;
 use world::Stream;
 
@@ -22,6 +23,8 @@ pub struct FileRange {
     look: Look,
     bytes: Range<u64>,
     next_offset: Offset,
+    /// A verified read of exactly the same batches.
+    fallback: Box<FileRead>,
 }
 
 impl FileRead {
@@ -47,7 +50,12 @@ impl FileRead {
             part.cache.forget(&(0..u64::MAX));
             return None;
         }
+        let mut fallback = Box::new(self.clone());
+        fallback.parts.truncate(1);
+        (fallback.request.limit, fallback.request.max_bytes) =
+            (run.offsets.end, usize::try_from(len).ok()?);
         Some(FileRange {
+            fallback,
             file: part.cache.keep(file, &self.files)?,
             cache: Arc::clone(&part.cache),
             look: self.look.clone(),
@@ -68,8 +76,30 @@ impl FileRange {
         self.next_offset
     }
 
-    /// Sends a part of the range and returns its length. If the log was truncated or a page evicted, it fails, and the
-    /// caller must close the connection.
+    /// Reads and verifies the batches, and returns the bytes that are left to send. Blocks.
+    ///
+    /// # Errors
+    /// They are corrupt or were truncated. The caller must close the connection.
+    pub fn read_rest(self) -> io::Result<Vec<Bytes>> {
+        let len = self.fallback.request.max_bytes;
+        let mut sent = len - self.remaining();
+        let mut pieces = self.fallback.run().map_err(io::Error::other)?;
+        if self.look.block_truncation().is_none()
+            || pieces.iter().map(Bytes::len).sum::<usize>() != len
+        {
+            return Err(io::Error::other("the log changed during a fetch"));
+        }
+        pieces.retain_mut(|piece| {
+            let skipped = sent.min(piece.len());
+            piece.advance(skipped);
+            sent -= skipped;
+            !piece.is_empty()
+        });
+        Ok(pieces)
+    }
+
+    /// Sends a part of the range and returns its length. If the log was truncated or a page evicted, it fails with
+    /// [`io::ErrorKind::Other`], and the caller may try [`Self::read_rest`].
     pub fn poll_send(
         &mut self,
         stream: &mut dyn Stream,

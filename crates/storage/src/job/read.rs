@@ -22,6 +22,7 @@ use crate::segment::search::{Wanted, newest};
 use crate::swaps::Look;
 
 /// A read from a segment. Holds no lock; a segment that goes away meanwhile gives [`ReadError::Gone`].
+#[derive(Clone)]
 pub struct FileRead {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) buffers: Arc<Buffers>,
@@ -36,6 +37,7 @@ pub struct FileRead {
 }
 
 /// A segment to read from.
+#[derive(Clone)]
 pub(crate) struct SegmentPart {
     pub path: PathBuf,
     /// If it is open already.
@@ -57,6 +59,7 @@ impl SegmentPart {
 }
 
 /// Where in a segment to begin.
+#[derive(Clone)]
 pub(crate) enum ReadFrom {
     /// At or before the wanted batch.
     Place(Place),
