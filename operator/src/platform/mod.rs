@@ -20,7 +20,7 @@ pub mod kubernetes;
 mod resources;
 
 pub use resources::Resources;
-pub(crate) use resources::cluster_of;
+pub(crate) use resources::{ResourceMap, cluster_of};
 
 /// What [`Platform`] gives back for work that takes time.
 pub type Working<'a, T> = Pin<Box<dyn Future<Output = Result<T, PlatformError>> + 'a>>;

@@ -1,42 +1,69 @@
 //! All resources at one moment, by key, by Cluster, and by the Kafka topic that they want.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crds::{Cluster, Key, Kind, Resource, Schema, Topic, User};
+use imbl::OrdMap;
 
 use crate::cluster::cluster_key;
 
-/// All resources. Cheap to look up in: a thousand Topics that are created at once ask for each other.
+/// Resources by key. Copies share memory, and comparing two of them skips what they share.
+pub(crate) type ResourceMap = OrdMap<Key, Rc<Resource>>;
+
+/// All resources. A reconciler keeps a snapshot while watches go on, so a change must not copy them all.
 #[derive(Clone, Debug, Default)]
 pub struct Resources {
-    all: BTreeMap<Key, Rc<Resource>>,
+    all: ResourceMap,
     /// By the Cluster that they name, a Cluster by itself.
-    by_cluster: BTreeMap<Key, BTreeSet<Key>>,
+    by_cluster: OrdMap<Key, ResourceMap>,
     /// Topics by their Cluster and their name in Kafka.
-    by_topic: BTreeMap<(Key, String), BTreeSet<Key>>,
+    by_topic: OrdMap<(Key, String), BTreeSet<Key>>,
 }
 
 impl Resources {
     /// Puts a resource in, in the place of the one with its key.
     pub fn put(&mut self, resource: Resource) {
-        let key = resource.key();
-        self.take(&key);
-        self.by_cluster.entry(cluster_of(&resource)).or_default().insert(key.clone());
-        if let Resource::Topic(topic) = &resource {
-            self.by_topic.entry(wanted(topic)).or_default().insert(key.clone());
+        let (key, resource) = (resource.key(), Rc::new(resource));
+        let (cluster, topic) = (cluster_of(&resource), wanted(&resource));
+        let old = self.all.get(&key);
+        if old.is_none_or(|old| cluster_of(old) != cluster || wanted(old) != topic) {
+            self.take(&key);
+            if let Some(topic) = topic {
+                self.by_topic.entry(topic).or_default().insert(key.clone());
+            }
         }
-        self.all.insert(key, Rc::new(resource));
+        self.by_cluster.entry(cluster).or_default().insert(key.clone(), Rc::clone(&resource));
+        self.all.insert(key, resource);
     }
 
     /// Takes the resource with this key out.
     pub fn take(&mut self, key: &Key) -> Option<Rc<Resource>> {
         let old = self.all.remove(key)?;
-        remove(&mut self.by_cluster, &cluster_of(&old), key);
-        if let Resource::Topic(topic) = old.as_ref() {
-            remove(&mut self.by_topic, &wanted(topic), key);
+        let cluster = cluster_of(&old);
+        if let Some(members) = self.by_cluster.get_mut(&cluster) {
+            members.remove(key);
+            if members.is_empty() {
+                self.by_cluster.remove(&cluster);
+            }
+        }
+        if let Some(topic) = wanted(&old)
+            && let Some(keys) = self.by_topic.get_mut(&topic)
+        {
+            keys.remove(key);
+            if keys.is_empty() {
+                self.by_topic.remove(&topic);
+            }
         }
         Some(old)
+    }
+
+    /// The resources of one Cluster, or all of them.
+    pub(crate) fn snapshot(&self, cluster: Option<&Key>) -> ResourceMap {
+        match cluster {
+            Some(cluster) => self.by_cluster.get(cluster).cloned().unwrap_or_default(),
+            None => self.all.clone(),
+        }
     }
 
     /// The resource with this key.
@@ -70,16 +97,19 @@ impl Resources {
 
     /// What belongs to a Cluster, itself first.
     pub fn of_cluster(&self, cluster: &Key) -> impl Iterator<Item = (&Key, &Rc<Resource>)> {
-        let keys = self.by_cluster.get(cluster).into_iter().flatten();
-        keys.filter_map(|key| Some((key, self.all.get(key)?)))
+        self.by_cluster.get(cluster).into_iter().flatten()
+    }
+
+    /// The resources of a Cluster, without the kinds that sort before `kind`.
+    fn starting_at(&self, cluster: &Key, kind: Kind) -> impl Iterator<Item = &Resource> {
+        let first = Key { kind, namespace: String::new(), name: String::new() };
+        let members = self.by_cluster.get(cluster).map(|members| members.range(first..));
+        members.into_iter().flatten().map(|(_, resource)| &**resource)
     }
 
     /// The Users of a Cluster.
     pub fn users(&self, cluster: &Key) -> impl Iterator<Item = &User> {
-        let first = Key { kind: Kind::User, namespace: String::new(), name: String::new() };
-        let keys =
-            self.by_cluster.get(cluster).map(|keys| keys.range(first..)).into_iter().flatten();
-        keys.filter_map(|key| match self.all.get(key)?.as_ref() {
+        self.starting_at(cluster, Kind::User).filter_map(|resource| match resource {
             Resource::User(user) => Some(user.as_ref()),
             Resource::Cluster(_)
             | Resource::Topic(_)
@@ -90,13 +120,7 @@ impl Resources {
 
     /// The Schemas of a Cluster.
     pub fn schemas(&self, cluster: &Key) -> impl Iterator<Item = &Schema> {
-        let keys = self
-            .by_cluster
-            .get(cluster)
-            .into_iter()
-            .flatten()
-            .filter(|key| key.kind == Kind::Schema);
-        keys.filter_map(|key| match self.all.get(key)?.as_ref() {
+        self.starting_at(cluster, Kind::Schema).filter_map(|resource| match resource {
             Resource::Schema(schema) => Some(schema.as_ref()),
             _ => None,
         })
@@ -134,17 +158,9 @@ pub(crate) fn cluster_of(resource: &Resource) -> Key {
     }
 }
 
-fn wanted(topic: &Topic) -> (Key, String) {
-    (cluster_key(&topic.spec.cluster_ref, &topic.metadata), topic.topic_name())
-}
-
-fn remove<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Key>>, at: &K, key: &Key) {
-    if let Some(keys) = index.get_mut(at) {
-        keys.remove(key);
-        if keys.is_empty() {
-            index.remove(at);
-        }
-    }
+fn wanted(resource: &Resource) -> Option<(Key, String)> {
+    let Resource::Topic(topic) = resource else { return None };
+    Some((cluster_of(resource), topic.topic_name()))
 }
 
 #[cfg(test)]

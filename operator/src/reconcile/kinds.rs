@@ -39,6 +39,11 @@ impl Changes {
         self.topics.hear(admin, now).await;
     }
 
+    /// What has changed, or `None` if anything may have.
+    pub(super) fn subjects(&self) -> Option<impl Iterator<Item = &String>> {
+        self.topics.subjects()
+    }
+
     /// Whether the resource's counterpart on the brokers may have changed.
     pub(super) fn may_affect(&self, resource: &Resource) -> bool {
         match resource {
@@ -49,6 +54,12 @@ impl Changes {
             | Resource::Schema(_) => true,
         }
     }
+}
+
+/// The entries of [`Changes::subjects`] that affect a resource. Only kinds that can be at rest have any.
+pub(super) fn subjects(resource: &Resource) -> Vec<String> {
+    let Resource::Topic(topic) = resource else { return Vec::new() };
+    News::subjects_of(topic)
 }
 
 /// Whether other resources depend on this one, so that it is reconciled first.

@@ -14,6 +14,7 @@
 mod cluster;
 mod consumer_group;
 mod kinds;
+mod queue;
 mod schema;
 mod status;
 mod topic;
@@ -28,7 +29,8 @@ use crds::{Key, Resource};
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
 
-use self::kinds::{Changes, ParentState, ResourceState};
+use self::kinds::{Changes, ParentState};
+use self::queue::{Queue, Schedule};
 use crate::now::Now;
 use crate::platform::{Platform, Resources, cluster_of};
 
@@ -61,20 +63,9 @@ pub struct Reconciler {
     platform: Rc<dyn Platform>,
     /// Whose resources; `None` for everybody's.
     cluster: Option<Key>,
-    /// One entry per resource that was listed in the last pass.
-    schedule: BTreeMap<Key, Schedule>,
+    queue: Queue,
     /// By Cluster.
     changes: BTreeMap<Key, Changes>,
-}
-
-/// When a resource is due again, and what is remembered of it between passes.
-#[derive(Default)]
-struct Schedule {
-    due: Duration,
-    failures: u32,
-    state: ResourceState,
-    /// What the resource was when it came to rest, if it has.
-    at_rest: Option<Rc<Resource>>,
 }
 
 /// How a resource came out of a look at it.
@@ -111,30 +102,24 @@ struct Reconciled {
 impl Reconciler {
     /// Reconciles all that `platform` lists.
     pub fn new(platform: Rc<dyn Platform>) -> Self {
-        Self { platform, cluster: None, schedule: BTreeMap::new(), changes: BTreeMap::new() }
+        Self { platform, cluster: None, queue: Queue::default(), changes: BTreeMap::new() }
     }
 
     /// Reconciles what belongs to one Cluster, itself among it.
     pub fn of_cluster(platform: Rc<dyn Platform>, cluster: Key) -> Self {
-        Self {
-            platform,
-            cluster: Some(cluster),
-            schedule: BTreeMap::new(),
-            changes: BTreeMap::new(),
-        }
+        Self { platform, cluster: Some(cluster), queue: Queue::default(), changes: BTreeMap::new() }
     }
 
     /// Has every resource looked at: Clusters first, then dependent resources, several side by side.
     pub fn reconcile_all(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
-        // Without known changes none stays at rest; those that were left by the passes before stay ahead.
         self.changes.clear();
-        self.schedule.values_mut().for_each(|it| it.due = it.due.min(now.tick));
+        self.queue.wake_all(now.tick);
         self.reconcile_due(now)
     }
 
     /// Looks at the resources whose time has come.
     pub fn reconcile_due(&mut self, now: Now) -> LocalBoxFuture<'_, Pass> {
-        Box::pin(self.pass(now, |_| false))
+        Box::pin(self.pass(now, None))
     }
 
     /// Has these resources looked at, and those whose time has come.
@@ -143,63 +128,28 @@ impl Reconciler {
         keys: &'a BTreeSet<Key>,
         now: Now,
     ) -> LocalBoxFuture<'a, Pass> {
-        Box::pin(self.pass(now, |it| keys.contains(it)))
+        Box::pin(self.pass(now, Some(keys)))
     }
 
-    async fn pass(&mut self, now: Now, is_named: impl Fn(&Key) -> bool) -> Pass {
+    async fn pass(&mut self, now: Now, named: Option<&BTreeSet<Key>>) -> Pass {
         let all = self.platform.resources();
-        let listed: Vec<(&Key, &Rc<Resource>)> = match &self.cluster {
-            Some(cluster) => all.of_cluster(cluster).collect(),
-            None => all.iter().collect(),
-        };
-        let mut before = std::mem::take(&mut self.schedule);
-        let (mut clusters, mut others, mut resting) = (Vec::new(), Vec::new(), Vec::new());
-        for (key, resource) in listed {
-            let mut schedule = before.remove(key).unwrap_or_default();
-            let is_same = |it: &Rc<Resource>| Rc::ptr_eq(it, resource) || it == resource;
-            if is_named(key) || schedule.at_rest.as_ref().is_some_and(|it| !is_same(it)) {
-                (schedule.at_rest, schedule.due) = (None, Duration::ZERO);
-            }
-            if schedule.at_rest.is_some() {
-                resting.push((key, resource, schedule));
-            } else if schedule.due > now.tick {
-                self.schedule.insert(key.clone(), schedule);
-            } else if kinds::is_parent(key) {
-                clusters.push((key, resource, schedule));
-            } else {
-                others.push((key, resource, schedule));
-            }
+        let listed = all.snapshot(self.cluster.as_ref());
+        self.queue.update(&listed);
+        for key in named.into_iter().flatten() {
+            self.queue.wake(key, Duration::ZERO);
         }
         let mut pass = Pass::default();
         let limits = self.platform.limits();
-        for (key, resource, mut schedule) in clusters {
-            let result = self.reconcile(resource, &all, None, &mut schedule, now).await;
+        for (key, mut schedule) in self.queue.take_parents(now.tick) {
+            let result = self.reconcile(&listed[&key], &all, None, &mut schedule, now).await;
             self.note(key, schedule, &result, now, &mut pass);
         }
         // Each Cluster is asked once, after its own look.
-        let due = resting.iter().filter(|(_, _, schedule)| schedule.due <= now.tick);
-        let named = others.iter().chain(due).map(|(_, resource, _)| cluster_of(resource));
-        let seen = self.see(named.collect(), &all, now).await;
-        for (key, resource, mut schedule) in resting {
-            if seen.contains_key(&cluster_of(resource)) {
-                if self.has_changes(resource) {
-                    others.push((
-                        key,
-                        resource,
-                        Schedule { at_rest: None, due: now.tick, ..schedule },
-                    ));
-                    continue;
-                }
-                schedule.due = now.tick + limits.resync_every;
-            }
-            self.schedule.insert(key.clone(), schedule);
-        }
-        others.sort_by_key(|(_, _, schedule)| schedule.due);
-        for (key, _, schedule) in others.drain(LOOKS_MAX.min(others.len())..) {
-            self.schedule.insert(key.clone(), schedule);
-            pass.left += 1;
-        }
-        let looks = others.into_iter().map(|(key, resource, mut schedule)| {
+        let seen = self.see(self.queue.clusters_due(now.tick, LOOKS_MAX), &all, now).await;
+        let others = self.queue.take_dependents(now.tick, LOOKS_MAX);
+        pass.left = self.queue.backlog(now.tick);
+        let looks = others.into_iter().map(|(key, mut schedule)| {
+            let resource = &listed[&key];
             let cluster = cluster_of(resource);
             let (this, all, told) = (&*self, &all, seen.get(&cluster));
             async move {
@@ -215,12 +165,12 @@ impl Reconciler {
                 (key, schedule, result)
             }
         });
-        let looked: Vec<(&Key, Schedule, Reconciled)> =
+        let looked: Vec<(Key, Schedule, Reconciled)> =
             futures_util::stream::iter(looks).buffer_unordered(limits.side_by_side).collect().await;
         for (key, schedule, result) in looked {
             self.note(key, schedule, &result, now, &mut pass);
         }
-        let due = self.schedule.values().map(|it| it.due.saturating_sub(now.tick)).min();
+        let due = self.queue.next_due().map(|due| due.saturating_sub(now.tick));
         pass.next = due.unwrap_or(limits.resync_every).min(limits.resync_every);
         pass
     }
@@ -235,7 +185,9 @@ impl Reconciler {
         let mut seen = BTreeMap::new();
         for cluster in clusters {
             let (state, admin) = kinds::observe_parent(&cluster, all, self.platform.as_ref()).await;
-            self.changes.entry(cluster.clone()).or_default().refresh(admin.as_deref(), now).await;
+            let changes = self.changes.entry(cluster.clone()).or_default();
+            changes.refresh(admin.as_deref(), now).await;
+            self.queue.apply(&cluster, changes, now.tick, self.platform.limits().resync_every);
             seen.insert(cluster, RefCell::new((state, admin)));
         }
         seen
@@ -248,7 +200,7 @@ impl Reconciler {
 
     fn note(
         &mut self,
-        key: &Key,
+        key: Key,
         mut schedule: Schedule,
         result: &Reconciled,
         now: Now,
@@ -260,7 +212,7 @@ impl Reconciler {
         schedule.failures = if result.next == Next::Retry { schedule.failures + 1 } else { 0 };
         let resync = self.platform.limits().resync_every;
         schedule.due = now.tick + wait(result.next, schedule.failures, resync);
-        self.schedule.insert(key.clone(), schedule);
+        self.queue.put(key, schedule);
     }
 
     async fn reconcile(

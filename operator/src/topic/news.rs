@@ -32,6 +32,17 @@ impl News {
         };
     }
 
+    /// The names of changed topics and the ids of deleted ones, or `None` if any topic may have changed.
+    pub(crate) fn subjects(&self) -> Option<impl Iterator<Item = &String>> {
+        let told = self.told.as_ref()?;
+        Some(told.names.as_ref()?.iter().chain(&told.deleted))
+    }
+
+    /// The entries of [`Self::subjects`] that would concern this resource.
+    pub(crate) fn subjects_of(topic: &Topic) -> Vec<String> {
+        [topic.topic_name()].into_iter().chain(recorded_id(topic).map(str::to_owned)).collect()
+    }
+
     /// Whether the topic of this resource may be among what has.
     pub(crate) fn is_about(&self, topic: &Topic) -> bool {
         let Some(ChangedTopics { names: Some(names), deleted, .. }) = &self.told else {
