@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use engine::LeaderEpoch;
+use engine::{LeaderEpoch, Now};
 use storage::{Read, ReadError, ReadRequest};
 use wire::ErrorCode;
 
@@ -36,7 +36,7 @@ pub(super) struct Reading {
 /// is in the bucket. For that half of the answer is kept, and no more: when the bucket does not give it, others are read
 /// all the same.
 pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> Reading {
-    let mut from_files = 0;
+    let (mut from_files, now) = (0, replicas.now());
     for ask in &reading.asks[reading.found.len()..] {
         let one = read_one(
             replicas,
@@ -45,6 +45,7 @@ pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> 
             reading.nothing_yet,
             &reading.reader,
             reading.zero_copy_min,
+            now,
         );
         let taken = match (&one.cold, &one.tiered) {
             (Some(_), _) => reading.budget.min(ask.max_bytes()),
@@ -74,6 +75,7 @@ fn read_one(
     at_least_one: bool,
     reader: &Reader,
     zero_copy_min: Option<usize>,
+    now: Now,
 ) -> LogReadResult {
     let PartitionRead { slot, id, wanted } = ask;
     let partition = match replicas.partition(*id) {
@@ -123,8 +125,7 @@ fn read_one(
         }
         Some(Err(_)) => (0, false),
     };
-    let outcome =
-        partition.read(wanted.fetch_offset, max_bytes, at_least_one, reader.view(), replicas.now());
+    let outcome = partition.read(wanted.fetch_offset, max_bytes, at_least_one, reader.view(), now);
     let end = match reader.view() {
         View::Stable => outcome.last_stable,
         View::Committed | View::All => outcome.visible,
@@ -183,7 +184,7 @@ fn read_one(
                 found.take_range(range);
             } else {
                 match file.try_now() {
-                    Err(ReadError::WouldBlock) => found.cold = Some(file),
+                    Err(ReadError::WouldBlock) => found.cold = Some(Box::new(file)),
                     read => {
                         found.from = ReadFrom::PageCache;
                         found.take(replicas, *id, read);

@@ -210,7 +210,7 @@ impl LogReader<'_> {
             if reading.found.len() == reading.asks.len() {
                 let cold = reading.found.iter_mut().zip(&reading.asks).filter_map(|(one, ask)| {
                     let file = one.cold.take()?;
-                    Some(one.read_cold(self.replicas, ask.id, file))
+                    Some(one.read_cold(self.replicas, ask.id, *file))
                 });
                 join_all(cold).await;
                 return Some(reading.found);
@@ -237,17 +237,17 @@ impl LogReader<'_> {
             }
         }
         for owner in 0..shards {
-            let mine: Vec<(PartitionId, i64)> = asks
+            let mine: Vec<(PartitionId, usize, i64)> = asks
                 .iter()
                 .filter(|ask| ask.id.shard(shards) == owner && seen[ask.slot] != NO_NEWS)
-                .map(|ask| (ask.id, seen[ask.slot]))
+                .map(|ask| (ask.id, ask.slot, seen[ask.slot]))
                 .collect();
             if mine.is_empty() {
                 continue;
             }
             let wait = Arc::clone(wait);
             let work = move |replicas: &Rc<ReplicaManager>| {
-                for (id, seen) in mine {
+                for (id, slot, seen) in mine {
                     let Ok(partition) = replicas.partition(id) else {
                         wait.wake();
                         continue;
@@ -262,7 +262,7 @@ impl LogReader<'_> {
                     if visible > seen {
                         wait.wake();
                     } else {
-                        waiting.watch(&wait);
+                        waiting.watch_slot(&wait, slot);
                     }
                 }
             };

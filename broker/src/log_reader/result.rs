@@ -52,7 +52,7 @@ pub(crate) struct LogReadResult {
     /// [`Partition::counted_as`](crate::partition::Partition::counted_as).
     pub(crate) counted_as: usize,
     /// Where the records are, if the disk has to be waited for.
-    pub(crate) cold: Option<FileRead>,
+    pub(crate) cold: Option<Box<FileRead>>,
     /// What to look for in the bucket.
     pub(crate) tiered: Option<(Tier, ReadRequest)>,
     /// What is on its way from there.
@@ -105,6 +105,11 @@ impl LogReadResult {
     /// Whether there is something to tell that waiting does not change.
     pub(crate) fn is_final(&self) -> bool {
         self.diverging.is_some() || self.nearest.is_some() || (self.error != 0 && !self.passes)
+    }
+
+    /// Whether the reader is at the end, so that this result holds until the partition reports a change.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.error == 0 && self.high_watermark >= 0 && self.readable.is_empty()
     }
 
     /// Whether there is more than was read: there was no room for it. What the bucket has yet to give is another

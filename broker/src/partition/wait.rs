@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Poll;
 
@@ -16,6 +16,8 @@ use futures_util::task::AtomicWaker;
 /// Waits for bytes.
 pub(crate) struct FetchWait {
     missing: AtomicI64,
+    /// The slots of the partitions that have changed, modulo 64.
+    changed: AtomicU64,
     waker: AtomicWaker,
 }
 
@@ -23,11 +25,12 @@ impl FetchWait {
     /// Waits for `bytes` more.
     pub(crate) fn new(bytes: usize) -> Arc<Self> {
         let missing = AtomicI64::new(i64::try_from(bytes).unwrap_or(i64::MAX));
-        Arc::new(Self { missing, waker: AtomicWaker::new() })
+        Arc::new(Self { missing, changed: AtomicU64::new(0), waker: AtomicWaker::new() })
     }
 
     /// `bytes` have become readable.
-    pub(crate) fn credit(&self, bytes: usize) {
+    fn credit(&self, slot: usize, bytes: usize) {
+        self.changed.fetch_or(bit(slot), Ordering::Release);
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let before = self.missing.fetch_sub(bytes, Ordering::AcqRel);
         if before > 0 && before <= bytes {
@@ -37,8 +40,14 @@ impl FetchWait {
 
     /// Something else has happened that the Fetch must be told: it is answered now.
     pub(crate) fn wake(&self) {
+        self.changed.store(u64::MAX, Ordering::Release);
         self.missing.store(0, Ordering::Release);
         self.waker.wake();
+    }
+
+    /// Whether the partition in `slot` may have changed since it was watched.
+    pub(crate) fn has_changed(&self, slot: usize) -> bool {
+        self.changed.load(Ordering::Acquire) & bit(slot) != 0
     }
 
     /// Completes when the bytes are there.
@@ -51,10 +60,14 @@ impl FetchWait {
     }
 }
 
+fn bit(slot: usize) -> u64 {
+    1 << (slot % 64)
+}
+
 /// The long polls that wait for one partition.
 #[derive(Default)]
 pub(crate) struct Readers {
-    waiting: Vec<Weak<FetchWait>>,
+    waiting: Vec<(Weak<FetchWait>, usize)>,
     /// Length at which answered ones are swept out: keeps the sweep's cost per watch constant.
     sweep_at: usize,
 }
@@ -62,19 +75,24 @@ pub(crate) struct Readers {
 impl Readers {
     /// Adds a long poll.
     pub(crate) fn watch(&mut self, wait: &Arc<FetchWait>) {
+        self.watch_slot(wait, 0);
+    }
+
+    /// Adds a long poll that has this partition in `slot`.
+    pub(crate) fn watch_slot(&mut self, wait: &Arc<FetchWait>, slot: usize) {
         const SWEEP_MIN: usize = 8;
         if self.waiting.len() >= self.sweep_at.max(SWEEP_MIN) {
-            self.waiting.retain(|wait| wait.strong_count() > 0);
+            self.waiting.retain(|(wait, _)| wait.strong_count() > 0);
             self.sweep_at = self.waiting.len() * 2;
         }
-        self.waiting.push(Arc::downgrade(wait));
+        self.waiting.push((Arc::downgrade(wait), slot));
     }
 
     /// `bytes` have become readable.
     pub(crate) fn credit(&mut self, bytes: usize) {
-        self.waiting.retain(|wait| match wait.upgrade() {
+        self.waiting.retain(|(wait, slot)| match wait.upgrade() {
             Some(wait) => {
-                wait.credit(bytes);
+                wait.credit(*slot, bytes);
                 true
             }
             None => false,
@@ -83,7 +101,7 @@ impl Readers {
 
     /// All are answered now: the partition was deleted, or its start moved.
     pub(crate) fn wake_all(&mut self) {
-        for wait in self.waiting.drain(..) {
+        for (wait, _) in self.waiting.drain(..) {
             if let Some(wait) = wait.upgrade() {
                 wait.wake();
             }
@@ -182,6 +200,16 @@ mod tests {
         (1..=10_000).for_each(|end| alone.written(end, 1));
         assert!(alone.writes.len() <= Uncommitted::WRITES_MAX);
         assert_eq!(alone.committed(0, 10_000), Some(10_000));
+    }
+
+    #[test]
+    fn a_long_poll_knows_which_partitions_changed() {
+        let (wait, mut readers) = (FetchWait::new(1), Readers::default());
+        readers.watch_slot(&wait, 70);
+        readers.credit(1);
+        assert!(wait.has_changed(70) && !wait.has_changed(71));
+        readers.wake_all();
+        assert!(wait.has_changed(71));
     }
 
     #[test]

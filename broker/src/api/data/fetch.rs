@@ -14,6 +14,7 @@
 //! The session of a follower may name thousands of partitions, asked for again and again. Those that had
 //! nothing to tell are quiet from then on, until they themselves have news ([`DirtyPartitions`]).
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,14 +118,16 @@ async fn fetch(
     let mut deadline = clock.tick() + terms.max_wait;
     let log_reader =
         LogReader { replicas: call.replicas(), tiers: call.tiers(), reader: &terms.reader };
+    let mut unchanged = Vec::new();
     loop {
         let (asks, mut found) = resolve(call, terms, &plan);
-        let most = asks.iter().map(PartitionRead::max_bytes).fold(0, usize::saturating_add);
+        let to_read = reuse(&asks, std::mem::take(&mut unchanged), &mut found);
+        let most = to_read.iter().map(PartitionRead::max_bytes).fold(0, usize::saturating_add);
         let most = most.min(terms.max_bytes);
         let mut held =
             (!terms.reader.is_replica()).then(|| call.context.apis.fetch_memory.hold(most));
         let max_bytes = held.as_ref().map_or(terms.max_bytes, Held::bytes);
-        log_reader.read(&asks, &mut found, max_bytes, zero_copy_min).await;
+        log_reader.read(&to_read, &mut found, max_bytes, zero_copy_min).await;
         let bytes: usize = found.iter().map(|one| one.bytes).sum();
         let is_final = found.iter().any(LogReadResult::is_final)
             || has_later_marks(call, &plan, &found, terms);
@@ -159,7 +162,10 @@ async fn fetch(
             let _waiting = call.replicas().counts().fetching.enter();
             tokio::select! {
                 biased;
-                () = wait.ready() => {}
+                () = wait.ready() => if !terms.reader.is_replica() {
+                    found.retain(|one| one.is_caught_up() && !wait.has_changed(one.slot));
+                    unchanged = found;
+                },
                 // A follower sends another request when its set of partitions has changed.
                 () = call.context.next_request.arrived(), if terms.reader.is_replica() => {
                     deadline = waits_since;
@@ -174,6 +180,26 @@ async fn fetch(
             sessions.refresh(&mut plan);
         }
     }
+}
+
+/// Adds the results of the previous round that still hold to `found`, and returns the partitions that are left to read.
+/// A woken consumer thus visits only the shards that have records for it.
+fn reuse<'a>(
+    asks: &'a [PartitionRead],
+    unchanged: Vec<LogReadResult>,
+    found: &mut Vec<LogReadResult>,
+) -> Cow<'a, [PartitionRead]> {
+    // After an error, such as a revoked ACL or a deleted topic, everything is read again.
+    if unchanged.is_empty() || !found.is_empty() {
+        return Cow::Borrowed(asks);
+    }
+    // Without errors, every slot of the plan is in `asks`.
+    let mut is_known = vec![false; asks.len()];
+    for one in &unchanged {
+        is_known[one.slot] = true;
+    }
+    *found = unchanged;
+    asks.iter().filter(|ask| !is_known[ask.slot]).cloned().collect()
 }
 
 /// Whether a follower does not know yet what consumers wait for that read from it.
