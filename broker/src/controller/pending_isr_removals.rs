@@ -1,21 +1,24 @@
 //! Tracks replicas that leave the ISR once their heartbeats show that they know the new leader.
 //! [`engine::metadata::Controller::departures`] decides which removals are due.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 
-use engine::BrokerId;
-use engine::metadata::Departure;
+use engine::metadata::{Departure, Image, TopicChange};
+use engine::{BrokerId, TopicId};
 
 use super::ActiveController;
 use crate::metadata::State;
 
 /// Departures that are due, each with the version of the metadata in which that was first seen: whoever has obeyed
 /// that one does not lead. A new controller has seen nothing, and counts from its first look.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct PendingIsrRemovals {
     /// What was looked at last.
     version: u64,
+    image: Image,
+    /// The topics in that image from which a replica is being removed.
+    moving: BTreeSet<TopicId>,
     due_since: BTreeMap<Departure, u64>,
 }
 
@@ -26,10 +29,31 @@ impl PendingIsrRemovals {
             return;
         }
         self.version = state.version;
+        if !self.may_have_departures(&state.image) {
+            return self.due_since.clear();
+        }
         let controller = state.controller();
         let before = std::mem::take(&mut self.due_since);
         let since = |departure| before.get(&departure).copied().unwrap_or(state.version);
         self.due_since = controller.departures().into_iter().map(|it| (it, since(it))).collect();
+    }
+
+    /// Whether a broker is stopping or a replica is moving. Unlike finding the departures, this costs what has changed.
+    fn may_have_departures(&mut self, image: &Image) -> bool {
+        for change in image.changed_topics(&self.image) {
+            match change {
+                TopicChange::Set(topic)
+                    if topic.partitions.iter().any(|it| !it.removing.is_empty()) =>
+                {
+                    self.moving.insert(topic.id)
+                }
+                TopicChange::Set(topic) | TopicChange::Removed(topic) => {
+                    self.moving.remove(&topic.id)
+                }
+            };
+        }
+        self.image = image.clone();
+        !self.moving.is_empty() || image.live_brokers().any(|(id, _)| !image.is_active(id))
     }
 
     /// Those of all who have obeyed them, where `broker` is among them; up to which version, that is `obeyed`.
