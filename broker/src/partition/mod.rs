@@ -184,6 +184,8 @@ pub(crate) struct Partition {
     pub(crate) holds_files: bool,
     /// A task is writing its queue through the write pool.
     pub(crate) is_writing: bool,
+    /// That write began in an earlier role. Until it ends, the log's end is unknown, so the replica neither leads nor fetches.
+    pub(crate) is_write_outdated: bool,
     /// Told whenever a flush or a removal has ended.
     jobs_done: Rc<Notify>,
     /// A follower waits until everything below is on disk.
@@ -237,6 +239,7 @@ impl Partition {
             is_listed: false,
             holds_files: false,
             is_writing: false,
+            is_write_outdated: false,
             jobs_done: Rc::default(),
             flush_awaited: 0,
             gone: false,
@@ -311,6 +314,7 @@ impl Partition {
     /// Ends the poll round: one write for all that was queued. Says when it is to be flushed.
     pub(crate) fn write(&mut self, now: Now) -> FlushWanted {
         self.dirty = false;
+        self.is_write_outdated = false;
         if self.gone {
             return FlushWanted::Later;
         }

@@ -92,20 +92,16 @@ impl Partition {
             return;
         }
         if !matches!(self.role, Role::Leader(_)) {
-            // A write of fetched records may be in flight. The previous leader has not counted them.
-            self.log.forget_queued();
+            self.is_write_outdated = self.log.forget_unstaged();
         }
         let leads = place.leader == Some(me);
         // What was to be compared with the bucket still is, if this broker was only away for a moment.
         let others_lead = place.leader.is_some() && !leads;
         let may_lack = self.lack.is_due || (leads && self.may_lack(before));
         self.lack.is_due = may_lack && !others_lead;
+        let is_changing = self.unsettled || self.is_write_outdated || self.log.is_truncating();
         self.role = match place.leader {
-            Some(_)
-                if self.lack.is_due || (leads && (self.unsettled || self.log.is_truncating())) =>
-            {
-                Role::Waiting
-            }
+            Some(_) if self.lack.is_due || (leads && is_changing) => Role::Waiting,
             Some(leader) if leader == me => {
                 let end = self.log.state().end();
                 // Known even if nothing is written under it: a consumer may ask where it begins (KIP-320).
@@ -128,7 +124,7 @@ impl Partition {
             // They may be committed yet, by the next leader: not a refusal that could be taken for one.
             self.send_away(&Missing::NotLeader);
             // What is not written yet is not the next leader's; the log may be cut before this round is written.
-            self.log.forget_queued();
+            self.is_write_outdated = self.log.forget_unstaged();
         }
         if let Some(from) = self.rotten_from() {
             tracing::error!(
@@ -508,7 +504,7 @@ impl Partition {
 
     fn may_copy(&self) -> bool {
         let is_whole = self.damaged_from.is_none() && !self.lack.is_due;
-        self.cut_due.is_none() && !self.unsettled && is_whole
+        self.cut_due.is_none() && !self.unsettled && !self.is_write_outdated && is_whole
     }
 
     /// A read has met a damaged batch in the segment that begins at `from`. Other replicas have it: all from

@@ -267,3 +267,33 @@ fn a_replica_elected_during_a_truncation_leads_only_after_it() {
     assert!(partition.lead_at_last());
     assert_eq!(partition.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 1)));
 }
+
+#[test]
+fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
+    for leaders in [&[1][..], &[1, 2]] {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let mut partition = follower(&folder.path().join("data"));
+        let elect = |partition: &mut Partition, leader| {
+            let mut settings = partition.settings.clone();
+            settings.place.leader = Some(BrokerId(leader));
+            settings.place.leader_epoch.0 += 1;
+            partition.configure(settings);
+        };
+        elect(&mut partition, 2);
+        let mut staged = produce(&mut partition, "staged");
+        let job = partition.log.write_job(0, at(0)).expect("a batch is queued");
+        let _queued = produce(&mut partition, "queued");
+        for leader in leaders {
+            elect(&mut partition, *leader);
+        }
+        assert!(matches!(staged.try_recv(), Ok(Err(_))));
+        assert!(!partition.lead_at_last() && !partition.is_leader());
+        assert!(partition.wants_copied(at(0), 1).is_none());
+        job.run();
+        partition.write(at(0));
+        assert_eq!(partition.log.queued_end(), 1);
+        assert_eq!(partition.lead_at_last(), leaders.ends_with(&[2]));
+        assert_eq!(partition.wants_copied(at(0), 1).is_some(), leaders.ends_with(&[1]));
+        assert_eq!(partition.log.end_offset_for_epoch(LeaderEpoch(1)), Some((LeaderEpoch(1), 1)));
+    }
+}

@@ -90,7 +90,7 @@ impl Partition {
     /// that finds that it has it all just [leads](Self::lead_at_last).
     pub(crate) fn plan_behind(&mut self, tier: &Tier, manifest: &Manifest, producers: Producers) {
         // One that an earlier leader has asked for may be under way: the checkpoints allow for no other.
-        let is_cut = self.cut_due.is_some() || self.unsettled;
+        let is_cut = self.cut_due.is_some() || self.unsettled || self.is_write_outdated;
         let is_sure = self.settings.tier.as_ref() == Some(tier) && !self.doubts_tier();
         if is_cut || !self.lacks_tier() || !is_sure {
             return;

@@ -15,7 +15,7 @@ pub(crate) trait PartitionListener {
     fn on_changed(&self, partition: &PartitionRef);
     /// A partition was removed from the table. Its log is still open.
     fn on_removed(&self, partition: &PartitionRef);
-    /// A truncation has finished, so fetches in flight are stale.
+    /// A truncation, or a write of an earlier role, has finished, so fetches in flight are stale.
     fn on_truncated(&self, id: PartitionId);
     /// Topics were deleted, whether or not they had partitions on this shard.
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]);

@@ -50,12 +50,19 @@ pub(crate) async fn cut(replicas: &Rc<ReplicaManager>, due: &[PartitionRef]) {
         partition.borrow_mut().settled();
     }
     for partition in due {
+        replicas.resume(partition);
+    }
+}
+
+impl ReplicaManager {
+    /// Lets a replica lead or fetch after it waited for a change of its log.
+    pub(super) fn resume(self: &Rc<Self>, partition: &PartitionRef) {
         let begins_to_lead = partition.borrow_mut().lead_at_last();
         if begins_to_lead {
-            replicas.settle_in(partition);
+            self.settle_in(partition);
         }
         let id = partition.borrow().id;
-        replicas.notify(|listener| listener.on_truncated(id));
+        self.notify(|listener| listener.on_truncated(id));
     }
 }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use config::Durability;
 use storage::WriteJob;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -45,7 +46,11 @@ impl ReplicaManager {
         Some(spawn_local(async move {
             while let Some(job) = next.take() {
                 blocking(&*replicas.node.world.tasks, Pool::Write, move || job.run()).await;
+                let is_outdated = partition.borrow().is_write_outdated;
                 replicas.write(&partition);
+                if is_outdated {
+                    replicas.resume(&partition);
+                }
                 if partition.borrow().log.queued_bytes() > 0 {
                     next = replicas.write_or_offload(&partition);
                 }
@@ -68,10 +73,23 @@ impl ReplicaManager {
         }
     }
 
+    /// Whether even a small write may wait for the disk. Writeback locks a file while it allocates blocks, which can take
+    /// seconds on a congested disk. A shard that waits so long delays heartbeats, and brokers lose their leader leases.
+    fn may_stall(&self, partition: &PartitionRef, tick: Duration) -> bool {
+        let partition = partition.borrow();
+        // An `fsync` partition is flushed all the time, but in small steps.
+        (partition.is_flushing() && partition.settings.durability == Durability::Replicated)
+            || tick < self.writes.stalled_until.get()
+            || self.logs.metrics.flushes.is_congested(tick)
+    }
+
     fn write_or_offload(&self, partition: &PartitionRef) -> Option<WriteJob> {
         let start = self.now();
-        let is_stalled = start.tick < self.writes.stalled_until.get();
-        let min_bytes = if is_stalled { 0 } else { self.logs.write_offload_min_bytes };
+        let min_bytes = if self.may_stall(partition, start.tick) {
+            0
+        } else {
+            self.logs.write_offload_min_bytes
+        };
         let job = partition.borrow_mut().log.write_job(min_bytes, start);
         if job.is_none() {
             self.write(partition);

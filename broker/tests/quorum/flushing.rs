@@ -275,3 +275,21 @@ fn a_broker_with_an_almost_full_disk_is_not_in_sync_by_asking_for_nothing() {
         assert!(waited < Duration::from_secs(1), "it was in sync for {waited:?}");
     });
 }
+
+#[test]
+fn small_writes_leave_the_shard_while_flushes_are_slow() {
+    run_with(1, &SETTINGS, async |cluster| {
+        begin(cluster).await;
+        let about = |ms| Duration::from_millis(ms)..Duration::from_millis(ms + 1);
+        for (flush_ms, uses_pool) in [(1, false), (300, true), (1, false)] {
+            // A slow write pool shows in the time until the acknowledgement.
+            let latency =
+                PoolLatency { flush: about(flush_ms), read: about(200), ..PoolLatency::default() };
+            cluster.simulation.set_pool_latency(cluster.host(BROKER), latency);
+            send(cluster, 3, Duration::from_millis(1500)).await;
+            let start = cluster.simulation.elapsed();
+            send(cluster, 1, Duration::ZERO).await;
+            assert_eq!(cluster.simulation.elapsed() >= start + about(200).start, uses_pool);
+        }
+    });
+}

@@ -19,6 +19,8 @@ pub struct RemoveJob {
     pub(crate) segments: Vec<(Offset, u64)>,
     /// Where the whole folder goes before it is removed.
     pub(crate) aside: Option<PathBuf>,
+    /// A write to the folder that may still be running.
+    pub(crate) write: Option<super::WriteJob>,
 }
 
 /// What a [`RemoveJob`] removed.
@@ -48,6 +50,9 @@ impl RemoveJob {
     /// # Errors
     /// The system's answer. A folder's removal can be run again; what is left otherwise is removed at the next start.
     pub fn run(&self) -> io::Result<RemovedSegments> {
+        if let Some(write) = &self.write {
+            write.stop();
+        }
         let disk = &*self.disk;
         let mut removed = RemovedSegments::default();
         if let Some(aside) = &self.aside {

@@ -463,12 +463,20 @@ impl PartitionLog {
     /// Forgets what is queued for the next write: nobody waits for it any more.
     pub fn forget_queued(&mut self) {
         self.revert_staged();
-        for queued in self.queue.drain(..).rev() {
+        self.forget_unstaged();
+    }
+
+    /// As [`Self::forget_queued`], but never blocks: the batches of a write job stay queued. Returns whether there is
+    /// such a job, which [`Self::write`] has to complete.
+    pub fn forget_unstaged(&mut self) -> bool {
+        let kept = self.staged.as_ref().map(|staged| staged.count);
+        for queued in self.queue.drain(kept.unwrap_or(0)..).rev() {
             if let Some(undo) = queued.undo {
                 self.producers.undo(undo);
             }
         }
         self.copied.clear();
+        kept.is_some()
     }
 
     /// Takes back what `queue` did, and cuts off what was written of it.

@@ -62,14 +62,12 @@ impl PartitionLog {
     /// deletion of the same name.
     pub fn delete(self, unique: u128) -> RemoveJob {
         self.interrupt_compaction();
-        if let Some(staged) = &self.staged {
-            staged.job.stop();
-        }
+        let write = self.staged.map(|staged| staged.job);
         let parent = self.dir.parent().map(std::path::Path::to_owned).unwrap_or_default();
         let rest = format!(".{unique:032x}{}", name::DELETED_DIR);
         let aside = parent.join(name::aside(&self.partition, &rest));
         let segments = self.segments.iter().map(|segment| (segment.base, segment.size)).collect();
-        RemoveJob { disk: self.disk, dir: self.dir, segments, aside: Some(aside) }
+        RemoveJob { disk: self.disk, dir: self.dir, segments, aside: Some(aside), write }
     }
 
     pub(super) fn facts(&self) -> Vec<SegmentFacts> {
@@ -108,6 +106,7 @@ impl PartitionLog {
             dir: self.dir.clone(),
             segments: gone,
             aside: None,
+            write: None,
         })
     }
 }

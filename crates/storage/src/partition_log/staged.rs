@@ -21,7 +21,7 @@ pub(super) struct Staged {
     /// The segment that the job creates.
     pub(super) new_base: Option<Offset>,
     /// How many batches of the queue it writes.
-    count: usize,
+    pub(super) count: usize,
     buffers: Vec<Bytes>,
 }
 
