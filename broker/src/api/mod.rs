@@ -13,6 +13,7 @@ mod group;
 mod maintenance;
 mod offsets;
 mod pipeline;
+mod placement;
 mod schemas;
 mod security;
 mod settings;

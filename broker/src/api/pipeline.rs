@@ -163,7 +163,7 @@ fn is_old(key: ApiKey, version: i16) -> bool {
 
 /// Reads the header off a copy of the frame's first bytes: the frame must stay the only owner of its
 /// buffer, so that Produce can stamp batches in place. Returns where the body begins.
-fn head(frame: &[u8]) -> Result<(Head, usize), HeadError> {
+pub(super) fn head(frame: &[u8]) -> Result<(Head, usize), HeadError> {
     /// Enough for any header but one with a very long client id or with tagged fields that nobody uses.
     const USUAL_BYTES: usize = 128;
     let read = |bytes: &[u8]| {

@@ -24,9 +24,9 @@ use wire::ApiKey;
 use world::clock::LocalFuture;
 use world::{Clock, Stream, watch};
 
-use super::NextRequest;
 use super::frames::{Frame, FrameBytesMax, FrameError, Frames};
 use super::output::Output;
+use super::{FrameBuffers, NextRequest};
 use crate::memory::{Governor, Grant};
 
 /// Who sends so many bytes of records a second is never too slow.
@@ -105,9 +105,21 @@ pub(crate) enum End {
     Io(#[from] io::Error),
 }
 
+/// Decides whether a connection continues on another shard, given its next request.
+pub(crate) type Placement = Box<dyn FnMut(i16, &[u8]) -> Option<usize>>;
+
+/// A connection between two shards. No request is running, and all responses are sent.
+pub(crate) struct Moving {
+    pub(crate) shard: usize,
+    pub(crate) stream: Box<dyn Stream>,
+    pub(crate) unread: BytesMut,
+}
+
 struct Connection<F> {
+    placement: Option<Placement>,
+    moves_to: Option<usize>,
     stream: Box<dyn Stream>,
-    scratch: Rc<RefCell<Vec<u8>>>,
+    scratch: Rc<RefCell<FrameBuffers>>,
     frames: Frames,
     running: FuturesOrdered<LocalFuture<(Reply, Option<Grant>)>>,
     /// The API of the running requests, if more of them may start.
@@ -136,9 +148,12 @@ struct Connection<F> {
 /// A connection that has been accepted, and what it may use.
 pub(crate) struct Accepted {
     pub(crate) stream: Box<dyn Stream>,
+    /// What another shard has read from the stream already.
+    pub(crate) unread: BytesMut,
+    pub(crate) placement: Option<Placement>,
     pub(crate) governor: Governor,
     /// Shared by the connections of a shard.
-    pub(crate) scratch: Rc<RefCell<Vec<u8>>>,
+    pub(crate) scratch: Rc<RefCell<FrameBuffers>>,
     pub(crate) limits: Limits,
     /// Becomes `true` when the broker stops: what runs is answered, nothing more is read.
     pub(crate) stopping: watch::Receiver<bool>,
@@ -147,17 +162,28 @@ pub(crate) struct Accepted {
     pub(crate) next_request: Rc<NextRequest>,
 }
 
-/// Serves one connection to its end.
-pub(crate) async fn serve<F>(accepted: Accepted, clock: &dyn Clock, start: F) -> End
+/// Serves one connection until it ends or is to move.
+pub(crate) async fn serve<F>(accepted: Accepted, clock: &dyn Clock, start: F) -> Result<Moving, End>
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
 {
-    let Accepted { stream, governor, scratch, limits, mut stopping, muted_until, next_request } =
-        accepted;
+    let Accepted {
+        stream,
+        unread,
+        placement,
+        governor,
+        scratch,
+        limits,
+        mut stopping,
+        muted_until,
+        next_request,
+    } = accepted;
     let mut connection = Connection {
+        placement,
+        moves_to: None,
         stream,
         scratch,
-        frames: Frames::new(governor, Rc::clone(&limits.frame_bytes_max)),
+        frames: Frames::new(governor, Rc::clone(&limits.frame_bytes_max), unread),
         running: FuturesOrdered::new(),
         pipelined: None,
         held: VecDeque::new(),
@@ -189,51 +215,55 @@ where
         if connection.left {
             let linger = linger.get_or_insert_with(|| clock.sleep(connection.limits.linger_max));
             if linger.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(End::Client);
+                return Poll::Ready(Err(End::Client));
             }
         }
         while timer.as_mut().poll(cx).is_ready() {
             if let Some(end) = connection.overdue(clock.tick()) {
-                return Poll::Ready(end);
+                return Poll::Ready(Err(end));
             }
             timer = clock.sleep(connection.limits.frame_time_max);
         }
         Poll::Pending
     })
     .await;
-    if matches!(end, End::Idle | End::SlowFrame | End::Refused(_) | End::Frame(_)) {
+    if matches!(end, Err(End::Idle | End::SlowFrame | End::Refused(_) | End::Frame(_))) {
         connection.stream.reset_when_dropped(false);
     }
-    end
+    let Connection { stream, frames, held, .. } = connection;
+    end.map(|shard| Moving { shard, stream, unread: frames.unread(held) })
 }
 
 impl<F> Connection<F>
 where
     F: Fn(BytesMut) -> LocalFuture<Reply>,
 {
-    fn poll(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> Poll<End> {
+    fn poll(&mut self, clock: &dyn Clock, cx: &mut Context<'_>) -> Poll<Result<usize, End>> {
         loop {
             let read = match self.poll_read(clock, cx) {
                 Ok(read) => read,
-                Err(end) => return Poll::Ready(end),
+                Err(end) => return Poll::Ready(Err(end)),
             };
             let answered = match self.poll_running(cx) {
                 Ok(answered) => answered,
-                Err(end) => return Poll::Ready(end),
+                Err(end) => return Poll::Ready(Err(end)),
             };
             let (was_full, due) = (self.is_full(), self.output.bytes());
             // A TLS stream may still hold bytes that have left the output.
             let is_flushed = match self.output.poll_flush(&mut *self.stream, cx) {
-                Poll::Ready(Err(error)) => return Poll::Ready(End::Io(error)),
+                Poll::Ready(Err(error)) => return Poll::Ready(Err(End::Io(error))),
                 flushed => flushed.is_ready(),
             };
             if self.output.bytes() < due {
                 // Who takes an answer is there, however long that was in coming.
                 self.active_at = clock.tick();
             }
+            if let Some(shard) = self.moves_to.filter(|_| is_flushed) {
+                return Poll::Ready(Ok(shard));
+            }
             let is_done = self.running.is_empty() && self.held.is_empty();
             if self.draining && is_done && is_flushed {
-                return Poll::Ready(End::Client);
+                return Poll::Ready(Err(End::Client));
             }
             // What came while it was full has woken us already, and will not again.
             let has_room_again = was_full && !self.is_full();
@@ -303,10 +333,23 @@ where
             && !self.is_full()
     }
 
+    /// Whether the next request is to run on another shard.
+    fn must_move(&mut self) -> bool {
+        if let Some(placement) = &mut self.placement
+            && let Some(next) = self.held.front()
+            && self.moves_to.is_none()
+            && self.running.is_empty()
+        {
+            self.moves_to = placement(next.api, &next.bytes);
+        }
+        self.moves_to.is_some()
+    }
+
     /// Starts what was read and need not wait; tells whether there was something.
     fn start_held(&mut self, clock: &dyn Clock) -> bool {
         let mut started = false;
         while !self.is_muted()
+            && !self.must_move()
             && let Some(Frame { api, bytes, grant }) = self
                 .held
                 .pop_front_if(|next| self.running.is_empty() || self.pipelined == Some(next.api))

@@ -14,7 +14,7 @@ use tokio::task::{LocalSet, yield_now};
 use world::real::RealClock;
 use world::tasks::spawn_local;
 
-use super::super::frames::SCRATCH_BYTES;
+use super::super::FrameBuffers;
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -107,12 +107,14 @@ fn begin(
 ) -> DuplexStream {
     let (ours, theirs) = duplex(60);
     let (running, stopping) = watch::channel(false);
-    let scratch = Rc::new(RefCell::new(vec![0; SCRATCH_BYTES]));
+    let scratch = Rc::new(RefCell::new(FrameBuffers::new(0)));
     let stream = Box::new(Pipe(ours));
     spawn_local(async move {
-        serve(
+        let _ = serve(
             Accepted {
                 stream,
+                unread: BytesMut::new(),
+                placement: None,
                 governor,
                 scratch,
                 limits,
@@ -278,6 +280,35 @@ fn a_large_request_that_trickles_in_is_given_up_unless_it_brings_records() {
                 settle().await;
             }
             assert_eq!(sent.is_ok(), is_served, "API {api}: {sent:?}");
+        });
+    }
+}
+
+#[test]
+fn a_moving_connection_answers_what_ran_and_keeps_every_other_byte() {
+    let sent = REQUEST.repeat(4);
+    for len in 2 * REQUEST.len()..=sent.len() {
+        run(async {
+            let (ours, mut theirs) = duplex(60);
+            theirs.write_all(&sent[..len]).await.unwrap();
+            let (_running, stopping) = watch::channel(false);
+            let mut places = [None, Some(3)].into_iter();
+            let accepted = Accepted {
+                stream: Box::new(Pipe(ours)),
+                unread: BytesMut::new(),
+                placement: Some(Box::new(move |_, _| places.next().unwrap())),
+                governor: Governor::new(1 << 20),
+                scratch: Rc::new(RefCell::new(FrameBuffers::new(0))),
+                limits: Limits { inflight_max: 3, ..limits() },
+                stopping,
+                muted_until: Rc::default(),
+                next_request: Rc::default(),
+            };
+            let clock = RealClock::new();
+            let serving = serve(accepted, &clock, |_| Box::pin(ready(answer())));
+            let (moving, ()) = futures_util::future::join(serving, is_answered(&mut theirs)).await;
+            let moving = moving.unwrap();
+            assert_eq!((moving.shard, &moving.unread[..]), (3, &sent[REQUEST.len()..len]));
         });
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Bytes are read into a scratch buffer that all connections of a shard share, so that an idle
 //! connection holds no buffer at all. A frame that arrived whole is copied out of it once; the rest of
-//! a large frame is read straight into a buffer of exactly its size.
+//! a large frame is read straight into a buffer of its own.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, ReadBuf};
 use world::Stream;
 use world::clock::LocalFuture;
 
+use super::FrameBuffers;
 use crate::memory::{Governor, Grant};
 
 /// A request, without its length prefix.
@@ -31,8 +32,6 @@ pub(crate) type FrameBytesMax = Rc<dyn Fn(i16) -> usize>;
 
 /// Smallest request: api key, api version, correlation id.
 const FRAME_BYTES_MIN: usize = 8;
-/// Bytes read at a time while the frame's length is unknown.
-pub(crate) const SCRATCH_BYTES: usize = 16 * 1024;
 
 /// Why the stream cannot be read on.
 #[derive(Debug, thiserror::Error)]
@@ -64,8 +63,24 @@ enum State {
 }
 
 impl Frames {
-    pub(crate) fn new(governor: Governor, bytes_max: FrameBytesMax) -> Self {
-        Self { governor, bytes_max, received: BytesMut::new(), state: State::Length }
+    /// `received` precedes what the stream gives.
+    pub(crate) fn new(governor: Governor, bytes_max: FrameBytesMax, received: BytesMut) -> Self {
+        Self { governor, bytes_max, received, state: State::Length }
+    }
+
+    /// Turns `unstarted` frames and whatever was read after them back into the bytes that the stream gave.
+    pub(crate) fn unread(self, unstarted: impl IntoIterator<Item = Frame>) -> BytesMut {
+        let partial = match self.state {
+            State::Body { len, frame } => Some((len, frame)),
+            State::Length | State::Admission { .. } => None,
+        };
+        let mut bytes = BytesMut::new();
+        for (len, frame) in unstarted.into_iter().map(|it| (it.bytes.len(), it)).chain(partial) {
+            bytes.put_u32(u32::try_from(len).expect("it was read from four bytes"));
+            bytes.extend_from_slice(&frame.bytes);
+        }
+        bytes.extend_from_slice(&self.received);
+        bytes
     }
 
     /// Whether a frame has begun, and waits for the client.
@@ -97,19 +112,19 @@ impl Frames {
     pub(crate) fn poll_next(
         &mut self,
         stream: &mut dyn Stream,
-        scratch: &mut [u8],
+        buffers: &mut FrameBuffers,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Frame>, FrameError>> {
         loop {
             match &mut self.state {
                 State::Length => {
-                    if let Some(frame) = self.cut()? {
+                    if let Some(frame) = self.cut(buffers)? {
                         return Poll::Ready(Ok(Some(frame)));
                     }
                     if !matches!(self.state, State::Length) {
                         continue;
                     }
-                    let mut buffer = ReadBuf::new(scratch);
+                    let mut buffer = ReadBuf::new(&mut buffers.scratch);
                     ready!(Pin::new(&mut *stream).poll_read(cx, &mut buffer))?;
                     let fresh = buffer.filled();
                     if fresh.is_empty() {
@@ -120,7 +135,7 @@ impl Frames {
                 State::Admission { len, api, admitted } => {
                     let grant = ready!(admitted.as_mut().poll(cx));
                     let (len, api) = (*len, *api);
-                    self.state = self.body(len, api, grant);
+                    self.state = self.body(buffers.take(len), len, api, grant);
                 }
                 State::Body { len, frame } if frame.bytes.len() < *len => {
                     let missing = *len - frame.bytes.len();
@@ -145,7 +160,7 @@ impl Frames {
     }
 
     /// Cuts a whole frame from what was received, or finds out what has to be waited for.
-    fn cut(&mut self) -> Result<Option<Frame>, FrameError> {
+    fn cut(&mut self, buffers: &mut FrameBuffers) -> Result<Option<Frame>, FrameError> {
         let Some((prefix, rest)) = self.received.split_first_chunk::<4>() else { return Ok(None) };
         let found = i32::from_be_bytes(*prefix);
         let len = usize::try_from(found).unwrap_or(0);
@@ -166,7 +181,7 @@ impl Frames {
                 Ok(Some(Frame { api, bytes, grant }))
             }
             Some(grant) => {
-                self.state = self.body(len, api, grant);
+                self.state = self.body(buffers.take(len), len, api, grant);
                 Ok(None)
             }
             None => {
@@ -178,8 +193,7 @@ impl Frames {
     }
 
     /// Moves what has arrived of a frame's body into a buffer of the frame's size.
-    fn body(&mut self, len: usize, api: i16, grant: Grant) -> State {
-        let mut bytes = BytesMut::with_capacity(len);
+    fn body(&mut self, mut bytes: BytesMut, len: usize, api: i16, grant: Grant) -> State {
         let have = len.min(self.received.len() - 4);
         bytes.extend_from_slice(&self.received[4..4 + have]);
         let rest = self.received.split_off(4 + have);

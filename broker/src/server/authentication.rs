@@ -175,7 +175,7 @@ fn reject(node: &Node, session: &Session, reason: &str) -> End {
 }
 
 /// Completes when the connection must be closed.
-pub(super) async fn revocation(node: &Node, session: &Session, mut transport: Transport) -> End {
+pub(super) async fn revocation(node: &Node, session: &Session, transport: &mut Transport) -> End {
     let (security, clock) = (&node.security, &node.world.clock);
     if matches!(transport, Transport::Fixed) && !session.listener.settings.protocol.sasl {
         return std::future::pending().await;
@@ -192,7 +192,7 @@ pub(super) async fn revocation(node: &Node, session: &Session, mut transport: Tr
             }
             break "its credential was changed or deleted".to_owned();
         }
-        let next_check = match (&mut transport, stage) {
+        let next_check = match (&mut *transport, stage) {
             (Transport::Fixed, _) | (Transport::Migrating, Migration::Accept) => None,
             (Transport::Migrating, Migration::Connect) if clock.tick() < plaintext_until => {
                 Some(plaintext_until)

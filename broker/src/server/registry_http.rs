@@ -164,7 +164,7 @@ impl Connection {
 
     async fn run(&self, incoming: Box<dyn world::Incoming>) -> Result<(), End> {
         let (node, session) = (&self.server.registry.node, &self.session);
-        let (stream, transport) =
+        let (stream, mut transport) =
             authentication::handshake(node, session, incoming.open()?).await?;
         if !session.listener.settings.protocol.sasl {
             authentication::identify(node, session, &transport)?;
@@ -186,7 +186,7 @@ impl Connection {
         options.auto_date_header(false).header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
         tokio::select! {
             biased;
-            end = authentication::revocation(node, session, transport) => Err(end),
+            end = authentication::revocation(node, session, &mut transport) => Err(end),
             _ = options.serve_connection(TokioIo::new(stream), service) => Ok(()),
         }
     }

@@ -5,16 +5,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use config::BrokerConfig;
 use wire::ApiKey;
 use world::Incoming;
 use world::tasks::spawn_local;
 
-use super::authentication::{self, LOGIN_BYTES_MAX};
+use super::authentication::{self, LOGIN_BYTES_MAX, Transport};
 use crate::api::{self, Apis, BETWEEN_BROKERS, ConnectionContext};
 use crate::controller::{ActiveController, connection_lost};
 use crate::memory::{Allowance, Governor, answer_budget, request_budget};
-use crate::net::{self, Accepted, ConnectionQuotas, Limits, Refusal, accept, serve, until_true};
+use crate::net::{
+    self, Accepted, ConnectionQuotas, Limits, Moving, Refusal, accept, serve, until_true,
+};
 use crate::node::Node;
 use crate::router::{Job, Router};
 use crate::security::Session;
@@ -117,7 +120,7 @@ async fn serve_on(
     delay: Duration,
 ) {
     let peer = incoming.peer();
-    let _left = LeaveOnDrop { server: Arc::clone(&server), peer: peer.ip() };
+    let counted = LeaveOnDrop { server: Arc::clone(&server), peer: peer.ip() };
     let stream = match incoming.open() {
         Ok(stream) => stream,
         Err(error) => {
@@ -125,17 +128,33 @@ async fn serve_on(
             return;
         }
     };
+    set_buffer_sizes(&*stream, &server.node.state().settings.broker);
     if !delay.is_zero() {
         server.node.world.clock.sleep(delay).await;
     }
     let session = Session::new(server.node.security.listener(&listener), peer);
     let context =
         Rc::new(ConnectionContext::new(Arc::clone(&server.apis), shard, listener, session));
-    let end = run(&server, &context, stream).await;
+    match Box::pin(authentication::establish(&server.node, &context, stream)).await {
+        Ok((stream, transport)) => run(counted, context, stream, transport, BytesMut::new()).await,
+        Err(end) => report_end(&server, &context, &end),
+    }
+}
+
+fn set_buffer_sizes(stream: &dyn world::Stream, broker: &BrokerConfig) {
+    let size = |bytes: i32| usize::try_from(bytes).ok().filter(|bytes| *bytes > 0);
+    stream.set_buffer_sizes(
+        size(broker.socket_send_buffer_bytes),
+        size(broker.socket_receive_buffer_bytes),
+    );
+}
+
+fn report_end(server: &SocketServer, context: &ConnectionContext, end: &net::End) {
+    let peer = context.peer;
     if let Some(broker) = context.heartbeats_of.get() {
         connection_lost(&server.apis.controller, broker);
     }
-    let why = match &end {
+    let why = match end {
         net::End::Client | net::End::Idle => {
             tracing::trace!(%peer, %end, "connection ended");
             return;
@@ -157,21 +176,21 @@ async fn serve_on(
     tracing::info!(%peer, reason = %end, "connection closed");
 }
 
+/// Serves the requests of an identified client on this shard.
 async fn run(
-    server: &SocketServer,
-    context: &Rc<ConnectionContext>,
+    counted: LeaveOnDrop,
+    context: Rc<ConnectionContext>,
     stream: Box<dyn world::Stream>,
-) -> net::End {
-    let node = &server.node;
-    let (stream, transport) = match Box::pin(authentication::establish(node, context, stream)).await
-    {
-        Ok(established) => established,
-        Err(end) => return end,
-    };
+    mut transport: Transport,
+    unread: BytesMut,
+) {
+    let (server, node) = (&counted.server, &counted.server.node);
     let is_internal = context.is_privileged();
     context.sends_files.set(stream.sends_files());
     let accepted = Accepted {
         stream,
+        unread,
+        placement: context.placement(),
         governor: if is_internal { server.governor.internal() } else { server.governor.clone() },
         scratch: Rc::clone(&context.shard.scratch),
         limits: limits(&node.state().settings.broker, is_internal),
@@ -179,11 +198,35 @@ async fn run(
         next_request: Rc::clone(&context.next_request),
         muted_until: Rc::clone(&context.throttle.muted_until),
     };
-    tokio::select! {
+    let served = tokio::select! {
         biased;
-        end = authentication::revocation(node, &context.session, transport) => end,
-        end = serve(accepted, &*node.world.clock, |frame| api::start(context, frame)) => end,
+        end = authentication::revocation(node, &context.session, &mut transport) => Err(end),
+        served = serve(accepted, &*node.world.clock, |frame| api::start(&context, frame)) => served,
+    };
+    match served {
+        Ok(moving) => hand_over(counted, context, moving, transport),
+        Err(end) => report_end(server, &context, &end),
     }
+}
+
+/// Continues a connection on another shard.
+fn hand_over(
+    counted: LeaveOnDrop,
+    context: Rc<ConnectionContext>,
+    moving: Moving,
+    transport: Transport,
+) {
+    let Moving { shard, mut stream, unread } = moving;
+    let context =
+        Rc::into_inner(context).expect("only the login and ApiVersions have run").detach();
+    let shards = counted.server.shards.clone();
+    shards.shard(shard).send(Box::new(move |shard| {
+        let context = Rc::new(context.attach(Rc::clone(shard)));
+        match stream.move_here() {
+            Ok(()) => drop(spawn_local(run(counted, context, stream, transport, unread))),
+            Err(error) => report_end(&counted.server, &context, &error.into()),
+        }
+    }));
 }
 
 /// Counts the connection out, also when its task is dropped.

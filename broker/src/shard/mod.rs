@@ -28,6 +28,7 @@ use crate::coordinator::Coordinator;
 use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
 use crate::memory::Allowance;
+use crate::net::FrameBuffers;
 use crate::partition::{DirtyPartitions, PartitionRef};
 use crate::registry::{self, Registry};
 use crate::replica_manager::{Checkpoints, PartitionListener, ReplicaManager, Throttles};
@@ -56,6 +57,7 @@ pub(crate) struct ShardBuilder {
 
 impl ShardBuilder {
     fn build(self, index: usize) -> Rc<Shard> {
+        let frame_budget = self.logs.tail_budget / 2;
         let state = self.logs.node.state();
         let broker = &state.settings.broker;
         let slots = usize::try_from(broker.max_incremental_fetch_session_cache_slots).unwrap_or(0);
@@ -93,7 +95,7 @@ impl ShardBuilder {
                 ),
                 replication: Replication::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
                 tracer: Tracer::new(&*replicas.node.world.dice, broker),
-                scratch: Rc::new(RefCell::new(vec![0; crate::net::SCRATCH_BYTES])),
+                scratch: Rc::new(RefCell::new(FrameBuffers::new(frame_budget))),
                 sessions: RefCell::new(FetchSessions::new(sessions)),
                 news: RefCell::default(),
                 share: SharePartitions::default(),
@@ -122,7 +124,7 @@ pub(crate) struct Shard {
     pub(crate) channel: ControllerChannel,
     pub(crate) tracer: Tracer,
     /// The read buffer that this shard's connections share.
-    pub(crate) scratch: Rc<RefCell<Vec<u8>>>,
+    pub(crate) scratch: Rc<RefCell<FrameBuffers>>,
     /// The incremental fetch sessions of this shard's connections (KIP-227).
     pub(crate) sessions: RefCell<FetchSessions>,
     /// The changed partitions of each follower session, by session id.

@@ -116,6 +116,7 @@ async fn live_shard(
 ) {
     let controller = Arc::clone(&builder.controller);
     let shard = builder.build(index);
+    spawn_local(release_frame_buffers(Rc::clone(&shard)));
     let loading = Rc::clone(&shard);
     spawn_local(async move {
         // Nobody begins if the broker does not start.
@@ -168,6 +169,14 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     if replicas.index == 0 {
         spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));
         spawn_local(strays::tend(Arc::clone(&replicas.logs)));
+    }
+}
+
+async fn release_frame_buffers(shard: Rc<Shard>) {
+    const INTERVAL: Duration = Duration::from_secs(2);
+    loop {
+        shard.replicas.node.world.clock.sleep(INTERVAL).await;
+        shard.scratch.borrow_mut().clear();
     }
 }
 

@@ -191,3 +191,111 @@ fn new_partitions_are_replicated_at_once_over_the_same_connections() {
         assert_eq!(connects(), before);
     });
 }
+
+/// Fetch sessions belong to a shard, so only connections on the same shard find them.
+#[test]
+fn connections_of_followers_move_to_the_shard_of_their_partitions() {
+    run_with(160, &[("klamm.shards", "3")], async |cluster| {
+        cluster.settle().await;
+        for (replica_id, moves) in [(9, true), (-1, false)] {
+            let partitions = vec![FetchPartition::default()];
+            let topic =
+                FetchTopic { topic_id: wire::Uuid([7; 16]), partitions, ..Default::default() };
+            let mut request = FetchRequest {
+                replica_id,
+                session_epoch: 0,
+                topics: vec![topic],
+                ..Default::default()
+            };
+            for _ in 0..3 {
+                let connection = cluster.connect(1).await.expect("it listens");
+                let answer = connection.ask_at(&request, 13, PATIENCE).await.expect("it answers");
+                if answer.error_code == 0 {
+                    request.session_id = answer.session_id;
+                    request.session_epoch += 1;
+                }
+            }
+            assert_eq!(request.session_epoch == 3, moves, "replica id {replica_id}");
+        }
+    });
+}
+
+#[test]
+fn a_response_whose_pages_are_evicted_while_it_is_sent_is_verified() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    for flips in [1, 2] {
+        run_with(161, &[NO_TAIL], async |cluster| {
+            let through = cluster.settle().await;
+            create_on(cluster, through, TOPIC, &[through]).await;
+            produce(cluster, TOPIC, (1 << 20) / super::topics::RECORD).await;
+            let partitions =
+                vec![FetchPartition { partition_max_bytes: 2 << 20, ..Default::default() }];
+            let topic =
+                FetchTopic { topic: Str::from_static(TOPIC), partitions, ..Default::default() };
+            let request = FetchRequest { topics: vec![topic], ..Default::default() };
+            let frame =
+                wire::frame::request(&request, VERSION, 1, None).expect("it is valid").into_bytes();
+            let host = cluster.host(through);
+            // Flipping a bit also evicts its page, so two flips leave it intact.
+            let fetch_with_flips = async |flips| {
+                let mut stream = cluster
+                    .client
+                    .net
+                    .connect(&host.address().to_string(), super::cluster::PORT)
+                    .await?;
+                stream.write_all(&frame).await?;
+                let mut response = vec![0; stream.read_u32().await? as usize];
+                for _ in 0..flips {
+                    let log = Path::new("/data/topic-000-0/00000000000000000000.log");
+                    cluster.simulation.disk(host).rot(log, 900_001, 0).expect("it is that long");
+                }
+                stream.read_exact(&mut response).await.map(|_| response)
+            };
+            let cached = fetch_with_flips(0).await.expect("it answers");
+            assert!(cached.len() > 900_001);
+            let evicted = fetch_with_flips(flips).await.ok();
+            assert!(
+                evicted == (flips == 2).then_some(cached),
+                "only a corrupt batch ends the connection"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_woken_fetch_answers_for_every_partition() {
+    run_with(162, &[("klamm.shards", "2")], async |cluster| {
+        let through = cluster.settle().await;
+        let names = ["a", "b", TOPIC, "c"];
+        for name in names {
+            create_on(cluster, through, name, &[through]).await;
+            produce(cluster, name, 1).await;
+        }
+        let partition =
+            FetchPartition { fetch_offset: 1, partition_max_bytes: 1 << 20, ..Default::default() };
+        let topics = names.map(|name| FetchTopic {
+            topic: Str::from(name),
+            partitions: vec![partition.clone()],
+            ..Default::default()
+        });
+        let request = FetchRequest {
+            min_bytes: 1,
+            max_wait_ms: 60_000,
+            topics: topics.into(),
+            ..Default::default()
+        };
+        let connection = cluster.connect(through).await.expect("it listens");
+        let later = async {
+            cluster.simulation.sleep(Duration::from_secs(1)).await;
+            produce(cluster, TOPIC, 1).await;
+        };
+        let (answer, ()) = join(connection.ask_at(&request, VERSION, PATIENCE), later).await;
+        let partitions =
+            answer.expect("it is woken").responses.into_iter().flat_map(|it| it.partitions);
+        let seen: Vec<_> = partitions
+            .map(|it| (it.high_watermark, it.records.is_some_and(|it| !it.is_empty())))
+            .collect();
+        assert_eq!(seen, [(1, false), (1, false), (2, true), (1, false)]);
+    });
+}

@@ -34,6 +34,12 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     fn reset_when_dropped(&self, resets: bool) {
         let _ = resets;
     }
+    /// Has the calling shard poll the socket, instead of the shard that opened it.
+    fn move_here(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+    /// Sets the sizes of the kernel's buffers. `None` leaves one to the kernel, which adapts it to the link.
+    fn set_buffer_sizes(&self, _send: Option<usize>, _receive: Option<usize>) {}
 }
 
 /// A connection that was accepted and belongs to no shard yet.

@@ -53,6 +53,10 @@ impl ReadAhead {
     fn socket(&self) -> &dyn Stream {
         &*self.inner
     }
+
+    fn socket_mut(&mut self) -> &mut dyn Stream {
+        &mut *self.inner
+    }
 }
 
 impl AsyncRead for ReadAhead {
@@ -88,6 +92,10 @@ impl TlsStream {
 
     fn socket(&self) -> &dyn Stream {
         self.inner.get_ref().0
+    }
+
+    fn socket_mut(&mut self) -> &mut dyn Stream {
+        self.inner.get_mut().0
     }
 }
 
@@ -148,6 +156,10 @@ macro_rules! delegate {
 
             fn local(&self) -> SocketAddr {
                 self.socket().local()
+            }
+
+            fn move_here(&mut self) -> io::Result<()> {
+                self.socket_mut().move_here()
             }
 
             fn reset_when_dropped(&self, resets: bool) {

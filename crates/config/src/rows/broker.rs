@@ -127,6 +127,10 @@ settings! {
         /// is high because all clients reconnect at once after a restart.
         socket_listen_backlog_size: i32 =
             row("socket.listen.backlog.size", Kind::Int, "4096").valid(Valid::AtLeast(1));
+        /// The send buffer of accepted connections. With -1 the kernel adapts it to the link.
+        socket_send_buffer_bytes: i32 = row("socket.send.buffer.bytes", Kind::Int, "-1");
+        /// The receive buffer of accepted connections. With -1 the kernel adapts it to the link.
+        socket_receive_buffer_bytes: i32 = row("socket.receive.buffer.bytes", Kind::Int, "-1");
 
         /// The maximum size of a Fetch response, regardless of what the client requests.
         fetch_max_bytes: i32 =

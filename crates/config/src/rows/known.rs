@@ -55,8 +55,6 @@ pub const CONSTRUCTION: &[Setting] = &[
     known("num.recovery.threads.per.data.dir", Int, "2", "Threads that recover logs at startup.").valid(ONE).cluster_wide().inert(MACHINERY),
     unset("num.replica.alter.log.dirs.threads", Int, "Threads that move replicas between directories.").inert(MACHINERY),
     known("queued.max.requests", Int, "500", "The maximum number of queued requests. Klamm limits bytes instead; see `queued.max.request.bytes`.").valid(ONE).inert(MACHINERY),
-    known("socket.receive.buffer.bytes", Int, "102400", "The socket receive buffer size. Klamm uses the OS default.").inert(MACHINERY),
-    known("socket.send.buffer.bytes", Int, "102400", "The socket send buffer size. Klamm uses the OS default.").inert(MACHINERY),
     known("socket.connection.setup.timeout.ms", Long, "10000", "The timeout for establishing a connection.").inert(MACHINERY),
     known("socket.connection.setup.timeout.max.ms", Long, "30000", "The maximum connection setup timeout after repeated failures.").inert(MACHINERY),
     known("request.timeout.ms", Int, "30000", "The timeout for inter-broker requests.").inert(MACHINERY),

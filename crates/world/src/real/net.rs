@@ -205,6 +205,22 @@ impl Stream for RealStream {
         }
     }
 
+    fn move_here(&mut self) -> io::Result<()> {
+        let copy = self.socket.as_fd().try_clone_to_owned()?;
+        self.socket = tokio::net::TcpStream::from_std(copy.into())?;
+        Ok(())
+    }
+
+    fn set_buffer_sizes(&self, send: Option<usize>, receive: Option<usize>) {
+        // These are hints: the kernel also rounds and limits them.
+        if let Some(bytes) = send {
+            let _ = sockopt::set_socket_send_buffer_size(&self.socket, bytes);
+        }
+        if let Some(bytes) = receive {
+            let _ = sockopt::set_socket_recv_buffer_size(&self.socket, bytes);
+        }
+    }
+
     fn reset_when_dropped(&self, resets: bool) {
         // If that cannot be set, it ends in the other way.
         let _ = sockopt::set_socket_linger(&self.socket, resets.then_some(Duration::ZERO));
@@ -286,6 +302,29 @@ mod tests {
             let incoming = runtime.block_on(poll_fn(|cx| listener.poll_accept(cx))).unwrap();
             assert_eq!(incoming.peer(), client.local_addr().unwrap());
         }
+    }
+
+    #[test]
+    fn a_moved_stream_outlives_its_first_reactor_and_keeps_its_buffer_sizes() {
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let first = runtime();
+        let socket = first.block_on(tokio::net::TcpStream::connect(listener.local_addr().unwrap()));
+        let mut stream = RealStream::new(socket.unwrap()).unwrap();
+        stream.set_buffer_sizes(Some(10_000), Some(30_000));
+        io::Write::write_all(&mut listener.accept().unwrap().0, &[7]).unwrap();
+        drop(first);
+        runtime().block_on(async {
+            stream.move_here().unwrap();
+            assert_eq!(stream.read_u8().await.unwrap(), 7);
+        });
+        // Linux doubles them.
+        assert!(
+            (10_000..=20_000).contains(&sockopt::socket_send_buffer_size(&stream.socket).unwrap())
+        );
+        assert!(
+            (30_000..=60_000).contains(&sockopt::socket_recv_buffer_size(&stream.socket).unwrap())
+        );
     }
 
     #[test]
