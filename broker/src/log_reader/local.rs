@@ -38,15 +38,7 @@ pub(super) struct Reading {
 pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> Reading {
     let (mut from_files, now) = (0, replicas.now());
     for ask in &reading.asks[reading.found.len()..] {
-        let one = read_one(
-            replicas,
-            ask,
-            reading.budget,
-            reading.nothing_yet,
-            &reading.reader,
-            reading.zero_copy_min,
-            now,
-        );
+        let one = read_one(replicas, ask, &reading, now);
         let taken = match (&one.cold, &one.tiered) {
             (Some(_), _) => reading.budget.min(ask.max_bytes()),
             (None, Some(_)) => reading.for_tiered.min(ask.max_bytes()),
@@ -71,12 +63,10 @@ pub(super) fn read_here(replicas: &Rc<ReplicaManager>, mut reading: Reading) -> 
 fn read_one(
     replicas: &Rc<ReplicaManager>,
     ask: &PartitionRead,
-    budget: usize,
-    at_least_one: bool,
-    reader: &Reader,
-    zero_copy_min: Option<usize>,
+    reading: &Reading,
     now: Now,
 ) -> LogReadResult {
+    let Reading { budget, nothing_yet: at_least_one, ref reader, zero_copy_min, .. } = *reading;
     let PartitionRead { slot, id, wanted } = ask;
     let partition = match replicas.partition(*id) {
         Ok(partition) => partition,
