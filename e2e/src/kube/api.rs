@@ -46,6 +46,14 @@ impl Api {
     /// # Errors
     /// When it is refused.
     pub fn get(&self, path: &str) -> Result<Value> {
+        serde_json::from_str(&self.get_text(path)?).with_context(|| format!("GET {path}"))
+    }
+
+    /// The same, without parsing it.
+    ///
+    /// # Errors
+    /// When it is refused.
+    pub fn get_text(&self, path: &str) -> Result<String> {
         self.ask("GET", path, "")
     }
 
@@ -66,7 +74,7 @@ impl Api {
     }
 
     /// Sends one request on a new connection.
-    fn ask(&self, method: &str, path: &str, body: &str) -> Result<Value> {
+    fn ask(&self, method: &str, path: &str, body: &str) -> Result<String> {
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -78,6 +86,6 @@ impl Api {
         })?;
         let (status, body) = (response.status(), response.body());
         ensure!(status.is_success(), "{method} {path}: {status}: {body}");
-        serde_json::from_str(body).with_context(|| format!("{method} {path}"))
+        Ok(response.into_body())
     }
 }

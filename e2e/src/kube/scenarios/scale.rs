@@ -56,6 +56,7 @@ const QUIET_CPU_S: f64 = 3.0;
 const LAST_LOOKS: Duration = Duration::from_secs(20);
 const CLUSTERS: usize = 100;
 const REQUESTS: &str = "klamm_operator_api_requests_total";
+const NOT_READY: &str = "klamm_operator_resources_not_ready";
 const LOOKS: &str = "klamm_operator_reconciles_total";
 
 fn thousand(stage: &mut Stage<'_>) -> Result<()> {
@@ -135,14 +136,17 @@ fn make_topics(stage: &mut Stage<'_>, thousands: u32) -> Result<Duration> {
     let begun = Instant::now();
     create(stage, "topics", &topics)?;
     stage.figure("created_s", begun.elapsed().as_secs_f64());
-    // A look costs the API server more, the more there are.
-    until_each(
-        Duration::from_secs(thousands.into()),
-        "all topics are ready",
-        thousands * GIVEN_UP,
-        || Ok((with_ready(stage, "topics", "status", "True")? == topics.len()).then_some(())),
-    )?;
-    let took = begun.elapsed();
+    // Repeated lists of all topics would be a large part of the API server's load, so one only confirms the result.
+    let metrics =
+        format!("/api/v1/namespaces/{OPERATOR}/pods/{}:9644/proxy/metrics", stage.holder()?);
+    let took =
+        until_each(Duration::from_secs(1), "all topics are ready", thousands * GIVEN_UP, || {
+            let pending = crate::monitoring::sum(&stage.api().get_text(&metrics)?, NOT_READY);
+            let took = begun.elapsed();
+            let is_ready = pending.is_none_or(|it| it < 1.0)
+                && with_ready(stage, "topics", "status", "True")? == topics.len();
+            Ok(is_ready.then_some(took))
+        })?;
     stage.figure("ready_s", took.as_secs_f64());
     let wrote = writes(stage)?.len() - before;
     stage.figure("writes_per_topic", wrote as f64 / topics.len() as f64);
