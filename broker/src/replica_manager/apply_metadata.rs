@@ -168,15 +168,6 @@ impl ReplicaManager {
         self.notify(|listener| listener.on_changed(partition));
     }
 
-    /// A deletion waits for a checkpoint of all partitions. If there are many, the deletions of one second share it.
-    async fn gather_deletions(&self) {
-        const MANY: usize = 1000;
-        if self.partitions.borrow().len() * self.router.len() >= MANY {
-            let clock = &self.node.world.clock;
-            clock.sleep_until(Duration::from_secs(clock.tick().as_secs() + 1)).await;
-        }
-    }
-
     /// The partition's topic is gone, or its replica was moved: so are its log, and its name for a folder.
     /// Whoever waits is told `why`.
     fn delete(self: &Rc<Self>, id: PartitionId, why: &Missing) {
@@ -207,7 +198,6 @@ impl ReplicaManager {
             // They work in the folder: a flush takes one that is gone for a failed disk, and a removal must not meet the
             // files of who takes the name next.
             jobs_ended(&partition).await;
-            replicas.gather_deletions().await;
             if settled(&replicas, &name).await {
                 remove_folder(&replicas, &name, job).await;
             }
