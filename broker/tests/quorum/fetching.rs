@@ -24,7 +24,7 @@ const TOPIC: &str = "topic-000";
 const NO_TAIL: (&str, &str) = ("klamm.tail.cache.bytes", "0");
 /// Names topics, as does a Produce of this version.
 const VERSION: i16 = 12;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a broker answers a consumer that wants a few batches from an offset on.
 async fn fetch(
@@ -48,7 +48,7 @@ async fn fetch(
         ..Default::default()
     };
     let connection = cluster.connect(at).await.expect("it listens");
-    let answer = connection.ask_at(&request, VERSION, PATIENCE).await;
+    let answer = connection.ask_at(&request, VERSION, TIMEOUT).await;
     answer.expect("it answers").responses.remove(0).partitions.remove(0)
 }
 
@@ -65,7 +65,7 @@ async fn append(connection: &Connection, batch: Bytes) -> PartitionProduceRespon
     let name = Str::from_static(TOPIC);
     let topic_data = vec![TopicProduceData { name, partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 5000, topic_data, ..Default::default() };
-    let answer = connection.ask_at(&request, VERSION, PATIENCE).await;
+    let answer = connection.ask_at(&request, VERSION, TIMEOUT).await;
     answer.expect("it answers").responses.remove(0).partition_responses.remove(0)
 }
 
@@ -209,7 +209,7 @@ fn connections_of_followers_move_to_the_shard_of_their_partitions() {
             };
             for _ in 0..3 {
                 let connection = cluster.connect(1).await.expect("it listens");
-                let answer = connection.ask_at(&request, 13, PATIENCE).await.expect("it answers");
+                let answer = connection.ask_at(&request, 13, TIMEOUT).await.expect("it answers");
                 if answer.error_code == 0 {
                     request.session_id = answer.session_id;
                     request.session_epoch += 1;
@@ -290,7 +290,7 @@ fn a_woken_fetch_answers_for_every_partition() {
             cluster.simulation.sleep(Duration::from_secs(1)).await;
             produce(cluster, TOPIC, 1).await;
         };
-        let (answer, ()) = join(connection.ask_at(&request, VERSION, PATIENCE), later).await;
+        let (answer, ()) = join(connection.ask_at(&request, VERSION, TIMEOUT), later).await;
         let partitions =
             answer.expect("it is woken").responses.into_iter().flat_map(|it| it.partitions);
         let seen: Vec<_> = partitions
