@@ -17,15 +17,20 @@ pub(crate) async fn voters(active: &Arc<ActiveController>) -> Vec<Voter> {
     let Some(progress) = active.quorum.progress().await else { return Vec::new() };
     let needed = progress.high_watermark.saturating_sub(UNDER_WAY);
     let voter = |VoterProgress { id, directory, log_end, .. }| {
-        let is_current = log_end.is_some_and(|end| end >= needed);
+        // Until a change is committed, the voter set without this node needs a majority too.
+        let is_current =
+            log_end.is_some_and(|end| end >= needed) && !progress.changing.contains(&id);
         Voter { id, directory, is_member: true, is_current }
     };
     let mut voters: Vec<Voter> = progress.voters.into_iter().map(voter).collect();
-    for named in &active.node.state().settings.broker.controller_quorum_voters {
-        let id = BrokerId(named.id);
+    let state = active.node.state();
+    let configured =
+        state.settings.broker.controller_quorum_voters.iter().map(|it| BrokerId(it.id));
+    for id in progress.changing.iter().copied().chain(configured) {
         if !voters.iter().any(|voter| voter.id == id) {
             let directory = wire::Uuid::ZERO;
-            voters.push(Voter { id, directory, is_member: false, is_current: false });
+            let is_member = progress.changing.contains(&id);
+            voters.push(Voter { id, directory, is_member, is_current: false });
         }
     }
     voters

@@ -1,5 +1,6 @@
 //! Who the active controller is, as far as this node knows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,6 +144,8 @@ pub(crate) struct Progress {
     /// What a majority has ends here.
     pub(crate) high_watermark: u64,
     pub(crate) voters: Vec<VoterProgress>,
+    /// Nodes that an unfinished voter change adds or removes. A removed one may already be missing from `voters`.
+    pub(crate) changing: BTreeSet<BrokerId>,
 }
 
 pub(crate) struct VoterProgress {
@@ -181,10 +184,14 @@ pub(super) fn progress(core: &Core) -> Progress {
         log_end: log_end(id),
         answered: answered(id),
     });
+    let committed = metrics.committed_membership_config.membership();
+    let sets = || membership.get_joint_config().iter().chain(committed.get_joint_config());
+    let changing = sets().flatten().filter(|id| !sets().all(|set| set.contains(id)));
     Progress {
         leader: metrics.current_leader.map(node_of),
         term: metrics.current_term,
         high_watermark: metrics.local_committed.map_or(0, |last| last.index + 1),
         voters: voters.collect(),
+        changing: changing.copied().map(node_of).collect(),
     }
 }

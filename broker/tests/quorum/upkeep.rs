@@ -69,7 +69,7 @@ pub(crate) async fn lease(
     ask(cluster, through, request).await
 }
 
-async fn check(cluster: &Cluster, through: i32, ids: &[i32]) -> RestartCheckResponse {
+pub(crate) async fn check(cluster: &Cluster, through: i32, ids: &[i32]) -> RestartCheckResponse {
     let request = RestartCheckRequest { broker_ids: ids.to_vec(), ..Default::default() };
     ask(cluster, through, request).await
 }

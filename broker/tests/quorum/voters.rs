@@ -12,6 +12,7 @@ use wire::{
 use world::simulated::PoolLatency;
 
 use super::cluster::{CLUSTER_ID, Cluster, NODES, PORT, run, run_with};
+use super::upkeep::check;
 
 /// How long a change of voters may take.
 const CHANGE: Duration = Duration::from_secs(40);
@@ -290,6 +291,36 @@ fn a_replaced_disk_is_given_a_vote_and_does_not_have_the_old_one() {
             cluster.kill(other.expect("there is a third"));
             cluster.create("topic-001").await;
             cluster.knows(wiped, &names(2)).await;
+        });
+    }
+}
+
+#[test]
+fn the_restart_check_waits_until_a_voter_change_is_committed() {
+    for seed in 70..76 {
+        run(seed, async |cluster| {
+            let leader = cluster.settle().await;
+            let mut followers = NODES.into_iter().filter(|id| *id != leader);
+            let (replaced, other) = (followers.next().unwrap(), followers.next().unwrap());
+            cluster.power_loss(replaced);
+            cluster.wipe(replaced);
+            // Slow flushes stretch each step of the change.
+            let flush = Duration::from_millis(40)..Duration::from_millis(60);
+            let latency = PoolLatency { flush, ..PoolLatency::default() };
+            cluster.simulation.set_pool_latency(cluster.host(other), latency);
+            cluster.start(replaced);
+            cluster.within(CHANGE, "it serves", |it| it.serves(replaced)).await;
+
+            let next = if seed % 2 == 0 { leader } else { other };
+            let mut refusals = 0;
+            while !check(cluster, leader, &[next]).await.is_ok {
+                refusals += 1;
+                assert!(refusals < 10_000, "seed {seed}: the restart is never allowed");
+                cluster.simulation.sleep(Duration::from_millis(1)).await;
+            }
+            cluster.power_loss(next);
+            cluster.create("topic-000").await;
+            cluster.knows(replaced, &names(1)).await;
         });
     }
 }
