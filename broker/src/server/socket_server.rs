@@ -173,7 +173,12 @@ fn report_end(server: &SocketServer, context: &ConnectionContext, end: &net::End
         net::End::Frame(net::FrameError::Size { .. }) => Refusal::Frame,
     };
     server.connections.refuse(why);
-    tracing::info!(%peer, reason = %end, "connection closed");
+    if matches!(end, net::End::Reset(_)) {
+        // Clients retry many times a second, which would bury the reason for a slow start.
+        tracing::debug!(%peer, reason = %end, "connection closed");
+    } else {
+        tracing::info!(%peer, reason = %end, "connection closed");
+    }
 }
 
 /// Serves the requests of an identified client on this shard.
