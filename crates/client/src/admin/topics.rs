@@ -142,17 +142,14 @@ impl Admin {
         self.delete(&body, &by_name, &format!("topic {name}")).await
     }
 
-    /// Deletes the topic with this id, whatever its name, and no other.
+    /// Deletes the topic with this id, whatever its name, and no other. It does not wait for the files to be removed, so
+    /// that the broker can remove those of many topics after a single checkpoint.
     ///
     /// # Errors
     /// When the brokers refuse, among others with [`ErrorCode::UnknownTopicId`], or know no ids.
     pub async fn delete_topic_by_id(&self, id: Uuid) -> Result<(), Error> {
         let state = DeleteTopicState { name: None, topic_id: id, ..Default::default() };
-        let body = DeleteTopicsRequest {
-            topics: vec![state],
-            timeout_ms: self.timeout_ms(),
-            ..Default::default()
-        };
+        let body = DeleteTopicsRequest { topics: vec![state], timeout_ms: 0, ..Default::default() };
         self.delete(&body, &body, &format!("topic {id}")).await
     }
 
