@@ -110,6 +110,77 @@ fn an_evicted_range_is_verified_again() {
     });
 }
 
+/// Evicts a page and leaves its bytes intact.
+fn evict(it: &Fixture, position: u64) {
+    for _ in 0..2 {
+        it.disk.rot(&last_log(&it.house).0, position, 0).unwrap();
+    }
+}
+
+#[test]
+fn an_eviction_leaves_the_cached_spans_verified() {
+    run(async |mut it| {
+        evict(&it, 1000);
+        assert!(whole(&mut it.house).is_none());
+        it.house.read(0, 1).unwrap();
+        assert_eq!(range(&mut it.house, 3, BATCHES, 1 << 20).unwrap().next_offset(), BATCHES);
+    });
+}
+
+#[test]
+fn only_the_batches_around_an_evicted_page_are_copied() {
+    run(async |mut it| {
+        for _ in 0..4 {
+            fill(&mut it.house, "b");
+        }
+        evict(&it, 320_000);
+        assert_eq!(range(&mut it.house, 0, 60, 16 << 20).unwrap().next_offset(), 6);
+        let request = ReadRequest { from: 6, limit: 60, max_bytes: 16 << 20, at_least_one: true };
+        let Read::File(mut read) = it.house.log.read(request).unwrap() else {
+            panic!("no file read")
+        };
+        assert!(read.verified_range(0).is_none());
+        assert_eq!(read.run().unwrap().concat().len() / 50_000, 21);
+        assert_eq!(range(&mut it.house, 27, 60, 16 << 20).unwrap().next_offset(), 60);
+    });
+}
+
+#[test]
+fn a_batch_that_cannot_fit_is_not_read() {
+    run(async |mut it| {
+        let size = it.house.read(3, 1).unwrap().concat().len();
+        it.disk.fail_reads(10);
+        for (max_bytes, at_least_one, reads) in
+            [(size - 1, false, false), (size, false, true), (1, true, true)]
+        {
+            let request = ReadRequest { from: 3, limit: BATCHES, max_bytes, at_least_one };
+            let Read::File(read) = it.house.log.read(request).unwrap() else {
+                panic!("no file read")
+            };
+            assert_eq!(read.try_now().is_err(), reads, "{max_bytes}");
+        }
+    });
+}
+
+#[test]
+fn pages_that_another_fetch_reads_ahead_are_not_sent_unverified() {
+    for starts_on_cached_page in [false, true] {
+        run(async |mut it| {
+            evict(&it, 1000);
+            if starts_on_cached_page {
+                it.house.read(0, 1).unwrap();
+                it.disk.reload_evicted();
+            }
+            let pending = range(&mut it.house, 9, BATCHES, 1 << 20).unwrap();
+            it.disk.rot(&last_log(&it.house).0, 500_000, 0).unwrap();
+            it.house.read(0, 1).unwrap();
+            it.disk.reload_evicted();
+            assert!(range(&mut it.house, 9, BATCHES, 1 << 20).is_none());
+            assert!(it.send(pending).await.is_err());
+        });
+    }
+}
+
 #[test]
 fn eviction_ends_a_zero_copy_send() {
     run(async |mut it| {

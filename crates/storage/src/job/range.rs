@@ -16,6 +16,9 @@ use crate::swaps::Look;
 /// The most that one call checks and sends.
 const SEND_BYTES_MAX: usize = 1 << 20;
 
+/// A copied read stops at the next verified span after about this many bytes.
+const COPY_BYTES: usize = 1 << 20;
+
 /// Whole batches in a segment's file that have yet to be sent.
 pub struct FileRange {
     file: Arc<CachedFile>,
@@ -33,12 +36,24 @@ impl FileRead {
     ///
     /// Otherwise this may shorten the read, so that the next one starts at a known position.
     pub fn verified_range(&mut self, min_bytes: usize) -> Option<FileRange> {
-        let part = self.parts.first()?;
-        let (run, has_more) = part.cache.run(&self.request)?;
-        let len = run.bytes.end - run.bytes.start;
-        if len < min_bytes as u64 {
-            return None;
+        let range = self.resident_range(min_bytes);
+        // In a compacted log, there may be no batch before that span.
+        if range.is_none() && !self.has_gaps && min_bytes <= COPY_BYTES {
+            let next =
+                self.parts.first()?.cache.span_after(self.request.from, COPY_BYTES as u64)?;
+            self.request.limit = self.request.limit.min(next);
         }
+        range
+    }
+
+    fn resident_range(&mut self, min_bytes: usize) -> Option<FileRange> {
+        let part = self.parts.first()?;
+        let find_run = || {
+            part.cache
+                .run(&self.request)
+                .filter(|(run, _)| run.bytes.end - run.bytes.start >= min_bytes as u64)
+        };
+        let (mut run, has_more) = find_run()?;
         let file = part.file.as_ref().filter(|_| run.offsets.start >= self.request.from);
         let Some(file) = file else {
             if has_more {
@@ -46,10 +61,12 @@ impl FileRead {
             }
             return None;
         };
-        if !file.is_resident(run.bytes.start, len) {
-            part.cache.forget(&(0..u64::MAX));
-            return None;
+        if !file.is_resident(run.bytes.start, run.bytes.end - run.bytes.start) {
+            // Send what precedes the first evicted page.
+            part.cache.forget_evicted(&**file, &run.bytes);
+            (run, _) = find_run().filter(|(shorter, _)| shorter.bytes.start == run.bytes.start)?;
         }
+        let len = run.bytes.end - run.bytes.start;
         let mut fallback = Box::new(self.clone());
         fallback.parts.truncate(1);
         (fallback.request.limit, fallback.request.max_bytes) =
@@ -98,8 +115,8 @@ impl FileRange {
         Ok(pieces)
     }
 
-    /// Sends a part of the range and returns its length. If the log was truncated or a page evicted, it fails with
-    /// [`io::ErrorKind::Other`], and the caller may try [`Self::read_rest`].
+    /// Sends a part of the range and returns its length. If the log was truncated, a page evicted or a span dropped, it
+    /// fails with [`io::ErrorKind::Other`], and the caller may try [`Self::read_rest`].
     pub fn poll_send(
         &mut self,
         stream: &mut dyn Stream,
@@ -110,11 +127,10 @@ impl FileRange {
         let Some(_guard) = self.look.block_truncation() else {
             return Poll::Ready(Err(io::Error::other("the log was truncated during a fetch")));
         };
-        if !file.is_resident(start, len as u64) {
-            self.cache.forget(&(0..u64::MAX));
-            return Poll::Ready(Err(io::Error::other(
-                "records left the page cache during a fetch",
-            )));
+        // Another fetch may have reloaded evicted pages. It drops their spans first, so those are checked last.
+        if !file.is_resident(start, len as u64) || !self.cache.covers(&(start..start + len as u64))
+        {
+            return Poll::Ready(Err(io::Error::other("the records must be verified again")));
         }
         let sent = ready!(stream.poll_send_file(cx, file, start, len))?;
         self.bytes.start += sent as u64;

@@ -49,15 +49,6 @@ pub(crate) struct SegmentPart {
     pub cache: Arc<ReadCache>,
 }
 
-impl SegmentPart {
-    /// A read loads evicted pages, and readahead loads those after them. Neither is verified any more.
-    fn before_read(&self, file: &dyn File, position: u64, len: usize) {
-        if !file.is_resident(position, len as u64) {
-            self.cache.forget(&(position..u64::MAX));
-        }
-    }
-}
-
 /// Where in a segment to begin.
 #[derive(Clone)]
 pub(crate) enum ReadFrom {
@@ -87,12 +78,15 @@ impl FileRead {
     /// # Errors
     /// [`ReadError::WouldBlock`] when they do: then [`FileRead::run`] it on `Pool::Read`.
     pub fn try_now(&self) -> Result<Vec<Bytes>, ReadError> {
+        if self.parts.first().is_some_and(|part| part.cache.nothing_fits(&self.request)) {
+            return Ok(Vec::new());
+        }
         for part in &self.parts {
             let (Some(file), ReadFrom::Place(place)) = (&part.file, &part.read_from) else {
                 return Err(ReadError::WouldBlock);
             };
             let read_at = |buffer: &mut [u8], offset| {
-                part.before_read(&**file, offset, buffer.len());
+                part.cache.before_read(&**file, &(offset..offset + buffer.len() as u64));
                 file.read_at_nowait(buffer, offset)
             };
             if let Some(pieces) = self.source(part, &read_at).fetch(*place, &self.request)? {
@@ -128,6 +122,7 @@ impl FileRead {
             let place = match &part.read_from {
                 ReadFrom::Place(place) => *place,
                 ReadFrom::Index(path, offsets, relative) => {
+                    part.cache.before_lookup(&*file, self.request.from);
                     let (disk, base, size) = (&*self.disk, part.base, part.size);
                     let lookup =
                         Lookup { disk, index: path, entries: offsets, log: &*file, base, size };
@@ -137,7 +132,7 @@ impl FileRead {
             };
 
             let read_at = |buffer: &mut [u8], offset| {
-                part.before_read(&*file, offset, buffer.len());
+                part.cache.before_read(&*file, &(offset..offset + buffer.len() as u64));
                 file.read_at(buffer, offset)
             };
             if let Some(pieces) = self.source(part, &read_at).fetch(place, &self.request)? {

@@ -17,6 +17,12 @@ use crate::ReadRequest;
 /// Batches are merged into spans of at least this size, which take 40 bytes each.
 const SPAN_BYTES: u64 = 128 << 10;
 
+/// How far beyond a read the kernel is assumed to load pages. It stays within twice the device's readahead size.
+const READAHEAD_BYTES_MAX: u64 = 64 << 20;
+
+/// The kernel loads aligned groups of pages up to this size, which may begin before a read.
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
+
 /// The number of files that the read caches of a log directory may still open.
 pub(crate) struct FileBudget(pub(crate) AtomicUsize);
 
@@ -36,6 +42,7 @@ impl Drop for CachedFile {
 pub(crate) struct Span {
     pub(crate) offsets: Range<Offset>,
     pub(crate) bytes: Range<u64>,
+    first_batch_bytes: u32,
     /// Whether the next [`ReadCache::expire`] removes it.
     is_old: bool,
 }
@@ -49,6 +56,37 @@ struct State {
     /// Ascending and disjoint.
     spans: Vec<Span>,
     file: Option<Arc<CachedFile>>,
+    /// Whether a read went to the disk. From then on, reading cached pages can start readahead too.
+    has_missed: bool,
+}
+
+impl State {
+    /// The last span that starts at or before `offset`, and those after it.
+    fn split(&self, offset: Offset) -> (Option<&Span>, &[Span]) {
+        let (before, after) =
+            self.spans.split_at(self.spans.partition_point(|it| it.offsets.start <= offset));
+        (before.last(), after)
+    }
+
+    fn overlapping(&self, bytes: &Range<u64>) -> impl Iterator<Item = &Range<u64>> {
+        let first = self.spans.partition_point(|it| it.bytes.end <= bytes.start);
+        self.spans[first..].iter().map(|it| &it.bytes).take_while(|it| it.start < bytes.end)
+    }
+}
+
+/// Bisects a run of adjacent spans, and appends the start of each one that has an evicted page.
+fn find_evicted(file: &dyn File, run: &[Range<u64>], evicted: &mut Vec<u64>) {
+    let (Some(first), Some(last)) = (run.first(), run.last()) else { return };
+    if file.is_resident(first.start, last.end - first.start) {
+        return;
+    }
+    if run.len() == 1 {
+        evicted.push(first.start);
+    } else {
+        let (left, right) = run.split_at(run.len() / 2);
+        find_evicted(file, left, evicted);
+        find_evicted(file, right, evicted);
+    }
 }
 
 impl ReadCache {
@@ -78,7 +116,12 @@ impl ReadCache {
             }
             _ => spans.insert(
                 index,
-                Span { offsets: header.base_offset..next, bytes: position..end, is_old: false },
+                Span {
+                    offsets: header.base_offset..next,
+                    bytes: position..end,
+                    first_batch_bytes: u32::try_from(header.size).unwrap_or(u32::MAX),
+                    is_old: false,
+                },
             ),
         }
     }
@@ -109,10 +152,27 @@ impl ReadCache {
         Some((run, false))
     }
 
+    /// Whether the first batch is known to exceed the request, as is usual once other partitions have filled a response.
+    pub(crate) fn nothing_fits(&self, request: &ReadRequest) -> bool {
+        let spans = &self.state().spans;
+        !request.at_least_one
+            && spans
+                .binary_search_by_key(&request.from, |it| it.offsets.start)
+                .is_ok_and(|index| spans[index].first_batch_bytes as usize > request.max_bytes)
+    }
+
+    /// The first offset of a span that starts after `offset`, at least `distance` bytes past the span at or before it.
+    pub(crate) fn span_after(&self, offset: Offset, distance: u64) -> Option<Offset> {
+        let state = self.state();
+        let (before, after) = state.split(offset);
+        let position = before.map_or(0, |it| it.bytes.end) + distance;
+        after.iter().find(|it| it.bytes.start >= position).map(|it| it.offsets.start)
+    }
+
     /// A position at or shortly before the batch of `offset`.
     pub(crate) fn place(&self, offset: Offset) -> Option<Place> {
-        let spans = &self.state().spans;
-        let span = spans[..spans.partition_point(|it| it.offsets.start <= offset)].last()?;
+        let state = self.state();
+        let span = state.split(offset).0?;
         let (position, first) = match offset == span.offsets.end {
             true => (span.bytes.end, offset),
             false => (span.bytes.start, span.offsets.start),
@@ -140,6 +200,48 @@ impl ReadCache {
                 Some(Arc::new(CachedFile { file: Arc::clone(file), budget: Arc::clone(budget) }));
         }
         state.file.clone()
+    }
+
+    /// Whether all of `bytes` still count as verified.
+    pub(crate) fn covers(&self, bytes: &Range<u64>) -> bool {
+        let state = self.state();
+        let overlaps =
+            state.overlapping(bytes).map(|it| it.end.min(bytes.end) - it.start.max(bytes.start));
+        overlaps.sum::<u64>() == bytes.end - bytes.start
+    }
+
+    /// Must precede a read of `bytes`, which may make evicted pages look cached again.
+    pub(crate) fn before_read(&self, file: &dyn File, bytes: &Range<u64>) {
+        let has_missed = self.state().has_missed;
+        if has_missed || !file.is_resident(bytes.start, bytes.end - bytes.start) {
+            self.state().has_missed = true;
+            self.forget_evicted(file, bytes);
+        }
+    }
+
+    /// Must precede an index lookup, which reads a batch header somewhere between the spans around `offset`.
+    pub(crate) fn before_lookup(&self, file: &dyn File, offset: Offset) {
+        let bytes = {
+            let state = self.state();
+            let (before, after) = state.split(offset);
+            let start = before.map_or(0, |it| it.bytes.start);
+            start..after.first().map_or(start, |it| it.bytes.start)
+        };
+        self.forget_evicted(file, &bytes);
+    }
+
+    /// Drops the spans with evicted pages that a read of `bytes`, or its readahead, could load.
+    pub(crate) fn forget_evicted(&self, file: &dyn File, bytes: &Range<u64>) {
+        let reach = bytes.start.saturating_sub(FOLIO_BYTES_MAX)..bytes.end + READAHEAD_BYTES_MAX;
+        // Appends need the lock, so it is not held during system calls.
+        let spans: Vec<Range<u64>> = self.state().overlapping(&reach).cloned().collect();
+        let mut evicted = Vec::new();
+        for run in spans.chunk_by(|one, next| one.end == next.start) {
+            find_evicted(file, run, &mut evicted);
+        }
+        if !evicted.is_empty() {
+            self.state().spans.retain(|it| evicted.binary_search(&it.bytes.start).is_err());
+        }
     }
 
     /// Drops the spans that overlap `bytes`, because they may be loaded from the disk again.

@@ -417,6 +417,11 @@ impl DiskControl {
         state.volume.rot(inode, offset, bit)
     }
 
+    /// Loads all evicted pages into the page cache, as readahead may do.
+    pub fn reload_evicted(&self) {
+        locked(&self.drive.state).evicted.clear();
+    }
+
     /// What a file holds.
     ///
     /// # Errors
