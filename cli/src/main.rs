@@ -35,6 +35,7 @@ mod up;
 mod user_file;
 
 /// Brokers allocate from many threads, and idle ones should give memory back.
+#[cfg(not(feature = "system-allocator"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
