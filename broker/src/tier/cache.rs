@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use engine::TopicId;
 use engine::tier::ObjectName;
 use world::bucket::BucketError;
 
@@ -197,6 +198,13 @@ impl Cache {
         keys.iter().for_each(|key| kept.remove(key));
     }
 
+    /// Drops everything of deleted topics.
+    pub(super) fn forget_topics(&self, topics: &BTreeSet<TopicId>) {
+        let mut kept = self.kept();
+        let keys = kept.pieces.keys().filter(|key| topics.contains(&key.partition.topic));
+        keys.copied().collect::<Vec<_>>().iter().for_each(|key| kept.remove(key));
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.kept().bytes
     }
@@ -286,6 +294,16 @@ mod tests {
         assert_eq!((number(&cache, 0), number(&cache, 1)), (Some(0), None));
         assert_eq!(cache.bytes(), 40 * MIB);
         cache.forget(key(0).partition, &key(0).object);
+        assert_eq!(cache.bytes(), 0);
+    }
+
+    #[test]
+    fn a_deleted_topic_leaves_nothing() {
+        let cache = Cache::default();
+        (0..3).for_each(|at| load(&cache, at));
+        cache.forget_topics(&[wire::Uuid([2; 16])].into());
+        assert_eq!(cache.bytes(), 3 * MIB);
+        cache.forget_topics(&[key(0).partition.topic].into());
         assert_eq!(cache.bytes(), 0);
     }
 

@@ -305,6 +305,9 @@ impl<'a> Draft<'a> {
         }
         let its = Key { partition: id, object: tier.name(), part: Part::Meaning };
         self.tiers.cache.keep(its, Arc::new(self.manifest.clone()), bytes);
+        if let Some(old) = old {
+            self.tiers.cache.forget(id, &old.name());
+        }
         Ok((Some(tier), self.manifest))
     }
 

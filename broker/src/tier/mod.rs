@@ -228,6 +228,11 @@ impl Tiers {
         self.cache.bytes()
     }
 
+    /// Frees the cache's memory for deleted topics.
+    pub(crate) fn forget_topics(&self, topics: impl Iterator<Item = engine::TopicId>) {
+        self.cache.forget_topics(&topics.collect());
+    }
+
     /// Larger than all before: whoever looks for the newest manifest of a leader goes by that, and its clock may have
     /// gone back.
     fn new_id(&self) -> ObjectId {
