@@ -2,7 +2,8 @@
 //!
 //! Damaged bytes are cut out, and every valid batch before and after them is kept. Empty batches take the place of the lost
 //! offsets, so no offset is reused and committed offsets stay valid. An abort marker that the transaction index lists is
-//! written again, or its records would take the outcome of their producer's next transaction.
+//! written again, or its records would take the outcome of their producer's next transaction. Where the index may be
+//! incomplete, open transactions are aborted.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -23,6 +24,7 @@ use crate::segment::name;
 use crate::segment::scan::{Depth, Ending, Scan};
 
 const BUFFER_BYTES: u64 = 1 << 20;
+const ABORT: EndMarker = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
 
 /// Why a log cannot be repaired.
 #[derive(Debug, thiserror::Error)]
@@ -154,7 +156,12 @@ impl<'a> Repair<'a> {
             let resumed = next_valid_batch(&*file, position + 1..len, offset..limit)?;
             let (next_position, next_offset) = resumed.unwrap_or((len, end.max(offset)));
             let (bytes, offsets) = (position..next_position, offset..next_offset);
-            let replacement = self.replacement(base, &offsets, epoch)?;
+            let unknown = self.unknown_outcomes(&*file, &bytes, &offsets)?;
+            let problem = match unknown.len() {
+                0 => problem,
+                count => format!("{problem}; aborts {count} open transaction(s)"),
+            };
+            let replacement = self.replacement(base, &offsets, epoch, unknown)?;
             self.damage.push(Damage { segment: base, bytes, offsets, problem, replacement });
             (position, offset) = (next_position, next_offset);
         }
@@ -223,12 +230,36 @@ impl<'a> Repair<'a> {
         }
     }
 
+    /// The producers whose abort markers may be among the damaged bytes without being in the index, which is flushed only up
+    /// to the recovery point.
+    fn unknown_outcomes(
+        &self,
+        file: &dyn File,
+        bytes: &Range<u64>,
+        offsets: &Range<Offset>,
+    ) -> io::Result<Vec<i64>> {
+        let len = bytes.end - bytes.start;
+        if offsets.end <= self.checkpoint.recovery_point || len < HEADER_LEN as u64 {
+            return Ok(Vec::new());
+        }
+        let mut header = [0; HEADER_LEN];
+        file.read_exact_at(&mut header, bytes.start)?;
+        // One batch of another size is no marker.
+        let marker_len = BatchBuilder::end_marker(0, 0, ABORT, 0).len();
+        if Header::parse(&header).is_ok_and(|it| it.size as u64 == len && it.size != marker_len) {
+            return Ok(Vec::new());
+        }
+        let count = usize::try_from(offsets.end - offsets.start).unwrap_or(0);
+        Ok(self.open_transactions.keys().copied().take(count).collect())
+    }
+
     /// The batches that replace lost offsets: the abort markers that either copy of the index lists, and gaps between them.
     fn replacement(
         &mut self,
         base: Offset,
         offsets: &Range<Offset>,
         epoch_before: i32,
+        mut unknown: Vec<i64>,
     ) -> io::Result<Vec<u8>> {
         let mut markers = BTreeMap::new();
         for path in [name::TXN_INDEX, name::TXN_COPY].map(|kind| name::file(self.dir, base, kind)) {
@@ -240,14 +271,16 @@ impl<'a> Repair<'a> {
                     .map(|it| (it.last_offset, it.producer_id)),
             );
         }
+        unknown.retain(|id| !markers.values().any(|it| it == id));
+        let free = offsets.clone().rev().filter(|it| !markers.contains_key(it));
+        markers.extend(free.zip(unknown).collect::<Vec<_>>());
         let (mut start, mut bytes) = (offsets.start, Vec::new());
         for (offset, producer_id) in markers {
             // Without a remaining record, the transaction needs no marker.
             let Some((epoch, timestamp)) = self.open_transactions.remove(&producer_id) else {
                 continue;
             };
-            let abort = EndMarker { kind: ControlType::Abort, coordinator_epoch: 0 };
-            let mut marker = BatchBuilder::end_marker(producer_id, epoch, abort, timestamp);
+            let mut marker = BatchBuilder::end_marker(producer_id, epoch, ABORT, timestamp);
             // The checksum covers neither the base offset nor the leader epoch.
             let leader_epoch = self.epochs.epoch_of(offset).map_or(epoch_before, |it| it.0);
             marker[..8].copy_from_slice(&offset.to_be_bytes());

@@ -116,7 +116,9 @@ const ALL_INDEXES: [&str; 4] = ["index", "timeindex", "txnindex", "txncopy"];
 
 #[test]
 fn deleted_or_emptied_indexes_are_rebuilt() {
-    for (kinds, keeps_names) in [(&ALL_INDEXES[..], false), (&ALL_INDEXES[2..], true)] {
+    for (kinds, keeps_names) in
+        [(&ALL_INDEXES[..], false), (&ALL_INDEXES[2..], true), (&ALL_INDEXES[2..], false)]
+    {
         let mut house = House::new(small());
         append(&mut house, 40, ControlType::Abort);
         let (house, _) = house.close();
@@ -146,5 +148,25 @@ fn a_repair_restores_a_damaged_abort_marker() {
     assert_eq!(aborted(&house), 1);
     // A follower has only the batches.
     lose(&house, &ALL_INDEXES, false);
+    assert_eq!(aborted(&house.kill().unwrap().0), 1);
+}
+
+#[test]
+fn a_repair_aborts_a_transaction_whose_marker_was_damaged_before_it_was_indexed() {
+    let mut house = House::new(small());
+    append(&mut house, 1, ControlType::Commit);
+    let (mut house, _) = house.close();
+    append(&mut house, 1, ControlType::Abort);
+    append(&mut house, 1, ControlType::Commit);
+    let (folder, path) = (house.folder(), house.folder().join("00000000000000000000.log"));
+    let mut bytes = house.disk.read(&path).unwrap();
+    let before = wire::record::Batches::new(&bytes).take(3);
+    let marker: usize = before.map(|it| it.unwrap().header().size).sum();
+    bytes[marker + 65] ^= 1;
+    house.disk.write_atomic(&path, &bytes).unwrap();
+    let repair = storage::repair::Repair::plan(&*house.disk, &folder).unwrap();
+    assert!(repair.damage[0].problem.ends_with("aborts 1 open transaction(s)"));
+    repair.remove_damage().unwrap();
+    drop(repair);
     assert_eq!(aborted(&house.kill().unwrap().0), 1);
 }

@@ -19,12 +19,19 @@ pub(super) struct Folder {
     pub indexes: BTreeSet<(Offset, &'static str)>,
     /// Offsets of producer snapshots, ascending.
     pub snapshots: Vec<Offset>,
+    /// Whether it has the file [`name::HAS_ABORTS`].
+    pub has_aborts: bool,
 }
 
 impl Folder {
     /// Lists the folder and removes leftovers, whose names go to `removed`. Blocks.
     pub(super) fn list(disk: &dyn Disk, dir: &Path, removed: &mut Vec<String>) -> io::Result<Self> {
-        let mut folder = Self { logs: Vec::new(), indexes: BTreeSet::new(), snapshots: Vec::new() };
+        let mut folder = Self {
+            logs: Vec::new(),
+            indexes: BTreeSet::new(),
+            snapshots: Vec::new(),
+            has_aborts: false,
+        };
         let mut entries = match disk.read_dir(dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(folder),
@@ -50,7 +57,7 @@ impl Folder {
                         folder.indexes.insert((base, kind));
                     }
                 }
-                None => {}
+                None => folder.has_aborts |= entry.name == name::HAS_ABORTS,
             }
         }
         folder.logs.sort_unstable();

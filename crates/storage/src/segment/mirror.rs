@@ -19,6 +19,10 @@ fn copy_of(path: &Path) -> Option<PathBuf> {
 pub(crate) fn open(disk: &dyn Disk, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
     let index = disk.open(path, mode)?;
     let Some(copy) = copy_of(path) else { return Ok(index) };
+    let marker = path.with_file_name(name::HAS_ABORTS);
+    if mode == OpenMode::Create && !disk.exists(&marker) {
+        disk.open(&marker, mode)?;
+    }
     Ok(Arc::new(Mirrored([index, disk.open(&copy, mode)?])))
 }
 

@@ -13,6 +13,8 @@ pub(crate) const TIME_INDEX: &str = "timeindex";
 /// Aborted transactions.
 pub(crate) const TXN_INDEX: &str = "txnindex";
 pub(crate) const TXN_COPY: &str = "txncopy";
+/// An empty file that shows that a log has had transaction indexes, so that their deletion is noticed.
+pub(crate) const HAS_ABORTS: &str = "has-aborts";
 /// Producers below an offset.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 /// Suffix of a segment's file that is about to be removed.
