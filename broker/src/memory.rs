@@ -85,6 +85,29 @@ fn memory_of(broker: &BrokerConfig, disk: &dyn Disk) -> i64 {
 
 /// What requests, caches and queues share, if nobody says how much: half of what a container may use.
 fn default_share(disk: &dyn Disk) -> i64 {
+    share_of(cgroup_limit(disk))
+}
+
+/// The limit for the metadata's estimated memory.
+#[derive(Clone, Copy)]
+pub(crate) struct MetadataBudget {
+    default: i64,
+}
+
+impl MetadataBudget {
+    pub(crate) fn new(disk: &dyn Disk) -> Self {
+        // Without a limit, cgroup v1 reports a very large one.
+        let limit = cgroup_limit(disk).filter(|it| *it < 1 << 50);
+        Self { default: limit.map_or(4 << 30, |it| it / 4) }
+    }
+
+    pub(crate) fn limit(self, broker: &BrokerConfig) -> u64 {
+        let set = broker.metadata_memory_bytes;
+        (if set > 0 { set } else { self.default }).unsigned_abs()
+    }
+}
+
+fn cgroup_limit(disk: &dyn Disk) -> Option<i64> {
     let read = |path: &Path| String::from_utf8(disk.read(path).ok()?).ok();
     let own = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     // A container sees its cgroup at the mount point. A service has one further down, and any parent may set the limit.
@@ -96,7 +119,7 @@ fn default_share(disk: &dyn Disk) -> i64 {
             .ancestors()
             .map(move |it| Path::new(mount).join(it).join(file))
     });
-    share_of(files.filter_map(|file| read(&file)?.trim().parse().ok()).min())
+    files.filter_map(|file| read(&file)?.trim().parse().ok()).min()
 }
 
 fn share_of(limit: Option<i64>) -> i64 {

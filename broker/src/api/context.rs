@@ -25,6 +25,7 @@ use crate::node::Node;
 use crate::replica_manager::ReplicaManager;
 use crate::security::{Identity, Privilege, Session, Throttle};
 use crate::shard::Shard;
+use crate::shard::validation::ProduceQueues;
 use crate::tier::Tiers;
 use crate::trace::Span;
 
@@ -76,6 +77,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) old_client: OnceCell<Client>,
     /// Producers that will begin once their topic is known here.
     pub(crate) awaited: RefCell<Awaited>,
+    pub(crate) produce_queues: Rc<ProduceQueues>,
     /// Set by the first ShareFetch.
     pub(super) share_sessions: OnceCell<SessionOwner>,
     /// Whether the transport supports zero-copy sends. TLS does not.
@@ -102,6 +104,7 @@ impl ConnectionContext {
             client: OnceCell::new(),
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
+            produce_queues: Rc::default(),
             share_sessions: OnceCell::new(),
             sends_files: Cell::new(false),
             next_request: Rc::default(),

@@ -12,6 +12,7 @@ use engine::metadata::{
 use tokio::sync::{mpsc, oneshot};
 use world::watch;
 
+use crate::memory::MetadataBudget;
 use crate::metadata::{CommitError, State, encode_records};
 use crate::quorum::Quorum;
 
@@ -106,6 +107,7 @@ pub(crate) struct EventQueue {
     looks: mpsc::UnboundedReceiver<Look>,
     /// The version on which something was decided that may be committed yet.
     in_doubt: Option<u64>,
+    budget: MetadataBudget,
     changes: Arc<Mutex<PartitionChanges>>,
 }
 
@@ -145,12 +147,13 @@ impl EventQueue {
     pub(crate) fn new(
         quorum: Quorum,
         states: watch::Receiver<Arc<State>>,
+        budget: MetadataBudget,
     ) -> (Self, EventQueueRef) {
         let (ask, asks) = mpsc::unbounded_channel();
         let (look, looks) = mpsc::unbounded_channel();
         let changes: Arc<Mutex<PartitionChanges>> = Arc::default();
         let control_ref = EventQueueRef { asks: ask, looks: look, changes: Arc::clone(&changes) };
-        (Self { quorum, states, asks, looks, in_doubt: None, changes }, control_ref)
+        (Self { quorum, states, asks, looks, in_doubt: None, budget, changes }, control_ref)
     }
 
     /// Decides until the last [`EventQueueRef`] is gone.
@@ -191,6 +194,11 @@ impl EventQueue {
             tokio::task::yield_now().await;
             let decided = ask(Ok((&next.controller(), &mut changes)));
             let Some((records, answer)) = decided else { continue };
+            let limit = self.budget.limit(&next.settings.broker);
+            if !next.image.admits(&records, limit) {
+                answer(Err(CommitError::MemoryLimit { limit }));
+                continue;
+            }
             assert_readable(&records, &next.image);
             warn_of_ignored_settings(&records);
             encode_records(&records, &mut all);

@@ -31,13 +31,14 @@ use self::event_queue::{EventQueue, EventQueueRef};
 use self::fenced::Fenced;
 use self::pending_isr_removals::PendingIsrRemovals;
 use self::sessions::HeartbeatTracker;
+use crate::memory::MetadataBudget;
 use crate::node::Node;
 use crate::quorum::{Quorum, QuorumRef};
 
 pub(crate) use balance::{LocalSizes, partition_sizes};
 pub(crate) use leases::{ACQUIRE, RELEASE, RENEW};
 pub(crate) use requests::session_told;
-pub(crate) use sessions::connection_lost;
+pub(crate) use sessions::{LocalShards, connection_lost};
 pub(crate) use settle::settle;
 pub(crate) use stopping_brokers::holder;
 pub(crate) use unclean_recovery::{LocalLogs, elect_unclean};
@@ -54,6 +55,7 @@ pub(crate) struct ActiveController {
     pub(crate) node: Arc<Node>,
     pub(crate) control: EventQueueRef,
     pub(crate) quorum: QuorumRef,
+    pub(crate) metadata_budget: MetadataBudget,
     /// Whether topic names that differ only in case would share a directory.
     ignores_case: bool,
     heartbeats: HeartbeatTracker,
@@ -75,12 +77,14 @@ impl ActiveController {
         quorum_ref: QuorumRef,
         ignores_case: bool,
     ) -> Arc<Self> {
-        let (queue, control) = EventQueue::new(quorum, node.states());
+        let metadata_budget = MetadataBudget::new(&*node.world.disk);
+        let (queue, control) = EventQueue::new(quorum, node.states(), metadata_budget);
         spawn_local(queue.run());
         Arc::new(Self {
             node,
             control,
             quorum: quorum_ref,
+            metadata_budget,
             ignores_case,
             heartbeats: HeartbeatTracker::default(),
             lease_clock: Mutex::default(),
@@ -96,9 +100,9 @@ impl ActiveController {
     pub(crate) fn spawn_tasks(
         self: &Arc<Self>,
         longest_session: impl Fn() -> Duration + 'static,
-        local: impl LocalSizes + LocalLogs + Clone + 'static,
+        local: impl LocalSizes + LocalLogs + LocalShards + Clone + 'static,
     ) {
-        spawn_local(sessions::watch_sessions(Arc::clone(self), longest_session));
+        spawn_local(sessions::watch_sessions(Arc::clone(self), longest_session, local.clone()));
         spawn_local(leases::watch_lease(Arc::clone(self)));
         spawn_local(settle::settle_as_controller(Arc::clone(self)));
         spawn_local(reassignments::carry_on_moves(Arc::clone(self)));

@@ -19,6 +19,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 const KNOCKS_MS: [u64; 4] = [0, 30, 100, 300];
 /// Who does not answer a knock by then is cut off, and waited for.
 const KNOCK_TIMEOUT: Duration = Duration::from_millis(400);
+/// A longer delay after the end of a session means that this node was stalled.
+const STALL_MIN: Duration = Duration::from_millis(100);
+
+/// The shards that read the heartbeats of other brokers.
+pub(crate) trait LocalShards {
+    /// Returns once every shard has polled its sockets.
+    async fn poll_sockets(&self);
+}
 
 /// Whom this node hears of. Told from any thread.
 #[derive(Default)]
@@ -50,6 +58,7 @@ fn step(active: &ActiveController, event: Event) -> Vec<Effect> {
 pub(crate) async fn watch_sessions(
     active: Arc<ActiveController>,
     longest_session: impl Fn() -> Duration,
+    shards: impl LocalShards,
 ) {
     let clock = Arc::clone(&active.node.world.clock);
     let mut leaderships = active.node.leaderships();
@@ -68,6 +77,11 @@ pub(crate) async fn watch_sessions(
             biased;
             changed = leaderships.changed() => if changed.is_err() { return },
             () = clock.sleep_until(deadline.unwrap_or(Duration::MAX)), if deadline.is_some() => {
+                // Heartbeats may be waiting for a shard that is busy.
+                shards.poll_sockets().await;
+                if deadline.is_some_and(|it| clock.tick() > it + STALL_MIN) {
+                    let _ = step(&active, Event::Stalled);
+                }
                 if !fence_silent(&active, active_term.unwrap_or_default()).await {
                     clock.sleep(PAUSE).await;
                 }

@@ -68,6 +68,10 @@ impl CoordinatorShard for Groups {
         self.step(token, request, now).into()
     }
 
+    fn take_discarded(&mut self) -> Vec<(Arc<str>, u64)> {
+        self.take_discarded_dead_letters()
+    }
+
     fn on_committed(&mut self) {
         self.committed();
     }

@@ -31,6 +31,8 @@ use crate::tier::Tiers;
 
 /// Pause before a log that could not be read or written is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often an idle coordinator rereads its expiry interval.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(30);
 
 type CoordinatorResult<T> = Result<T, Unavailable>;
 
@@ -283,6 +285,14 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     fn execute(&self, replicas: &Rc<ReplicaManager>, active: &mut Active<S>, effects: Effects<S>) {
         active.held.keep(active.state.memory_bytes());
         active.retained.keep(active.state.retained_bytes());
+        for (group, count) in active.state.take_discarded() {
+            replicas.counts().share.discarded.add(count);
+            tracing::warn!(
+                ?group,
+                count,
+                "discarded pending dead letters of deleted share group offsets"
+            );
+        }
         let Effects { records, replies, actions, producer } = effects;
         let committed = (!records.is_empty()).then(|| {
             let mut batch = BatchBuilder::new(Codec::None);
@@ -473,11 +483,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 Some(active) => active.state.deadline(),
                 None => return,
             };
+            // The interval may have been lowered.
+            expire_at = expire_at.min(replicas.now().after(expiry_interval()));
             let wake_at = deadline.map_or(expire_at, |deadline| deadline.min(expire_at));
             tokio::select! {
                 biased;
                 () = self.wakeup.notified() => {}
-                () = clock.sleep_until(wake_at) => {}
+                () = clock.sleep_until(wake_at.min(replicas.now().after(SETTINGS_INTERVAL))) => {}
             }
             let now = replicas.now();
             let is_due = now.tick >= wake_at || !self.deleted.borrow().is_empty();

@@ -74,6 +74,10 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     fn retained_bytes(&self) -> usize {
         0
     }
+    /// The pending dead letters that were deleted since the last call, by group.
+    fn take_discarded(&mut self) -> Vec<(Arc<str>, u64)> {
+        Vec::new()
+    }
     /// Provides the usage of that budget before each request.
     fn on_retained_memory(&mut self, _used: usize, _limit: usize) {}
 }

@@ -12,6 +12,7 @@ use engine::{Now, TopicId};
 use wire::record::{NewRecord, Record};
 
 use super::state_machine::{CoordinatorShard, Effects};
+use crate::metadata::State;
 
 impl From<txn::Effects> for Effects<Transactions> {
     fn from(effects: txn::Effects) -> Self {
@@ -65,6 +66,10 @@ impl CoordinatorShard for Transactions {
 
     fn on_resumed(&mut self, pause: Duration, _: Now) {
         self.extend_timers(pause);
+    }
+
+    fn on_metadata(&mut self, state: &Arc<State>) {
+        self.set_expiration_ms(state.settings.broker.transactional_id_expiration_ms.into());
     }
 
     /// Deleted partitions are skipped when the markers are written.

@@ -21,6 +21,12 @@ pub(crate) enum CommitError {
     /// Nobody decides any more.
     #[error("the broker is stopping")]
     Stopping,
+    /// Nothing was changed.
+    #[error(
+        "the cluster's metadata would exceed its memory limit of {limit} bytes; hint: delete unused topics, group \
+         settings, ACLs, users or quotas, or raise the brokers' memory limit or klamm.metadata.memory.bytes"
+    )]
+    MemoryLimit { limit: u64 },
 }
 
 impl KafkaCode for CommitError {
@@ -29,6 +35,7 @@ impl KafkaCode for CommitError {
             // As in Kafka, also for what may still come about: a client asks the next one.
             Self::NotController { .. } => ErrorCode::NotController,
             Self::Log(_) | Self::Stopping => ErrorCode::KafkaStorageError,
+            Self::MemoryLimit { .. } => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -22,6 +22,8 @@ use crate::metadata::State;
 const INLINE_BYTES_MAX: usize = 2 << 20;
 /// A batch that takes more steps is refused as too large.
 const BATCH_STEPS_MAX: usize = 40 * RECORD_STEPS_MAX;
+/// A step takes about as long as decompressing this many bytes.
+const BYTES_PER_STEP: usize = 16;
 /// Charged for describing a violation.
 const VIOLATION_STEPS: usize = 200;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -140,17 +142,20 @@ struct Findings {
     needs_sync: bool,
     /// Set once the batch is decompressed.
     origin: Option<Origin>,
+    bytes: Option<usize>,
     steps: usize,
     /// The index of the first record that the turn did not finish.
     resume_at: Option<i32>,
 }
 
 impl Registry {
-    /// Validates a batch on the calling shard. Returns `None` if that would be slow or would have to wait.
-    pub(crate) fn validate_now(&self, policy: &Policy, batch: &[u8]) -> Option<Verdict> {
+    /// Validates a batch on the calling shard. The verdict is `None` if that would be slow or would have to wait. Also
+    /// returns the work that was done, in decompressed bytes.
+    pub(crate) fn validate_now(&self, policy: &Policy, batch: &[u8]) -> (Option<Verdict>, usize) {
         let findings = self.examine(policy, batch, Turn::OnShard, 0);
-        (findings.resume_at.is_none() && !findings.needs_sync)
-            .then(|| self.conclude(policy, findings))
+        let work = findings.bytes.unwrap_or(INLINE_BYTES_MAX) + findings.steps * BYTES_PER_STEP;
+        let is_final = findings.resume_at.is_none() && !findings.needs_sync;
+        (is_final.then(|| self.conclude(policy, findings)), work)
     }
 
     pub(crate) async fn validate(
@@ -244,6 +249,7 @@ impl Registry {
             .map(|rule| Some(Checker::new(&snapshot.state, rule.as_ref()?, cache)));
         let records = batch.records(Limits { output_max }).map_err(AdmitError::Packed)?;
         findings.origin = Some(Origin::of_decompressed(batch, records.bytes()));
+        findings.bytes = Some(records.bytes().len());
         let steps_max = turn.steps();
         for (index, record) in (0..).zip(&records).skip(first as usize) {
             let record = record.map_err(AdmitError::Records)?;

@@ -50,6 +50,17 @@ struct Opened {
 /// How many logs are opened at a time.
 const OPENED_AT_ONCE: usize = 8;
 
+/// What is wrong with a log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LogDamage {
+    /// It has a corrupt batch, or ended in one.
+    Corrupt,
+    /// It ends below its own high watermark.
+    Shortened,
+    /// It cannot be opened.
+    Unreadable,
+}
+
 impl ReplicaManager {
     /// Opens the logs that this shard owns and that have a folder. Damage takes one partition offline,
     /// never the shard.
@@ -163,9 +174,14 @@ impl ReplicaManager {
                         partition = %name, end = cut.end, bytes = cut.bytes, problem = cut.problem,
                         "truncated an incomplete write at the end of the log"
                     );
-                    if self.logs.log_dir.is_same_boot() {
-                        self.shortened.borrow_mut().push(id);
-                    }
+                }
+                let is_same_boot = self.logs.log_dir.is_same_boot();
+                if recovered.missing > 0
+                    && (is_same_boot || settings.durability == Durability::Fsync)
+                {
+                    self.shortened.borrow_mut().push((id, LogDamage::Shortened));
+                } else if recovered.truncated.is_some() && is_same_boot {
+                    self.shortened.borrow_mut().push((id, LogDamage::Corrupt));
                 }
                 if recovered.missing > 0 {
                     tracing::warn!(
@@ -216,11 +232,10 @@ impl ReplicaManager {
         (self.logs.tail_budget / 4).max(1 << 20)
     }
 
-    /// Logs that lack something that other replicas may have, as this start has found; and whether they cannot even be
-    /// opened.
-    pub(crate) fn damaged_at_start(&self) -> Vec<(PartitionId, bool)> {
-        let unreadable = self.unreadable().into_iter().map(|id| (id, true));
-        unreadable.chain(self.shortened.take().into_iter().map(|id| (id, false))).collect()
+    /// The damaged logs that this start has found.
+    pub(crate) fn damaged_at_start(&self) -> Vec<(PartitionId, LogDamage)> {
+        let unreadable = self.unreadable().into_iter().map(|id| (id, LogDamage::Unreadable));
+        unreadable.chain(self.shortened.take()).collect()
     }
 
     /// Logs that could not be opened, for they are damaged.

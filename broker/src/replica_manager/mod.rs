@@ -52,6 +52,7 @@ use crate::router::Router;
 
 pub(crate) use self::checkpoints::Checkpoints;
 pub(crate) use self::listener::PartitionListener;
+pub(crate) use self::logs::LogDamage;
 pub(crate) use self::throttles::Throttles;
 pub(crate) use self::truncation::{checkpoints_written, cut, truncate_logs};
 
@@ -77,7 +78,7 @@ pub(crate) struct ReplicaManager {
     /// Producers that were refused before their partition had a log: its folder was another's.
     early: RefCell<BTreeMap<PartitionId, Producers>>,
     /// Logs that have lost their ends, though no power was lost.
-    shortened: RefCell<Vec<PartitionId>>,
+    shortened: RefCell<Vec<(PartitionId, LogDamage)>>,
     /// A log is to be copied again.
     pub(crate) damage_found: Notify,
     /// Appended to in this poll round.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use wire::record::Header;
 
 use super::ReplicaManager;
-use crate::controller::LocalSizes;
+use crate::controller::{LocalShards, LocalSizes};
 use crate::ids::PartitionId;
 use crate::partition::{Acks, AppendOutcome};
 use crate::router::Router;
@@ -67,6 +67,21 @@ impl ReplicaManager {
             self.router.shard(id.shard(self.router.len())).send(Box::new(report));
         }
         self.logs.damage.is_news(error)
+    }
+}
+
+impl LocalShards for Router<ReplicaManager> {
+    async fn poll_sockets(&self) {
+        for index in 0..self.len() {
+            let (sender, receiver) = oneshot::channel::<()>();
+            self.shard(index).send(Box::new(move |_| {
+                world::tasks::spawn_local(async move {
+                    tokio::task::yield_now().await;
+                    drop(sender);
+                });
+            }));
+            let _ = receiver.await;
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::controller_client::{BrokerLifecycle, ControllerChannel};
 use crate::ids::PartitionId;
 use crate::metadata::State;
 use crate::partition::PartitionRef;
-use crate::replica_manager::{ReplicaManager, truncate_logs};
+use crate::replica_manager::{LogDamage, ReplicaManager, truncate_logs};
 use crate::router::Router;
 
 /// Pause before the controller is asked again, and between two looks at what has come of it.
@@ -39,18 +39,17 @@ struct Damaged {
     id: PartitionId,
     /// This broker knows who leads in this epoch.
     leader_epoch: LeaderEpoch,
-    /// Whether it cannot even be opened.
-    is_unreadable: bool,
+    damage: LogDamage,
 }
 
 impl Damaged {
     /// One that is not open. `None` if the controller does not count on it, or nobody else could have the records.
-    fn of(state: &State, me: BrokerId, (id, is_unreadable): (PartitionId, bool)) -> Option<Self> {
+    fn of(state: &State, me: BrokerId, (id, damage): (PartitionId, LogDamage)) -> Option<Self> {
         let place = state.image.topic_by_id(id.topic)?.partition(id.index)?;
         let has_standing = place.relies_on(me);
         let leader_epoch = place.leader_epoch;
-        let is_told = has_standing && place.replicas.len() > 1;
-        is_told.then_some(Self { id, leader_epoch, is_unreadable })
+        let is_told = has_standing && (place.replicas.len() > 1 || damage == LogDamage::Shortened);
+        is_told.then_some(Self { id, leader_epoch, damage })
     }
 }
 
@@ -61,11 +60,15 @@ async fn give_up(
     channel: &ControllerChannel,
     damaged: &[Damaged],
 ) -> bool {
-    let topics = damaged.iter().map(|Damaged { id, leader_epoch, is_unreadable }| {
+    let topics = damaged.iter().map(|Damaged { id, leader_epoch, damage }| {
         let partition = PartitionData {
             partition_index: id.index,
             leader_epoch: leader_epoch.0,
-            partition_epoch: if *is_unreadable { AlterPartition::UNREADABLE } else { 0 },
+            partition_epoch: match damage {
+                LogDamage::Corrupt => 0,
+                LogDamage::Shortened => AlterPartition::SHORTENED,
+                LogDamage::Unreadable => AlterPartition::UNREADABLE,
+            },
             ..Default::default()
         };
         TopicData { topic_id: id.topic, partitions: vec![partition], ..Default::default() }
@@ -134,7 +137,7 @@ pub(crate) async fn replace_damaged(replicas: Rc<ReplicaManager>, channel: Contr
             let state = replicas.node.state();
             let unreadable = replicas.unreadable().into_iter();
             let mut may: Vec<Damaged> = unreadable
-                .filter_map(|id| Damaged::of(&state, replicas.node.id, (id, true)))
+                .filter_map(|id| Damaged::of(&state, replicas.node.id, (id, LogDamage::Unreadable)))
                 .collect();
             if damaged.is_empty() && may.is_empty() {
                 break;
@@ -142,7 +145,7 @@ pub(crate) async fn replace_damaged(replicas: Rc<ReplicaManager>, channel: Contr
             let known = |partition: &PartitionRef| {
                 let partition = partition.borrow();
                 let leader_epoch = partition.settings.place.leader_epoch;
-                Damaged { id: partition.id, leader_epoch, is_unreadable: false }
+                Damaged { id: partition.id, leader_epoch, damage: LogDamage::Corrupt }
             };
             may.extend(damaged.iter().filter(|it| it.borrow().may_give_up()).map(known));
             if !may.is_empty() {

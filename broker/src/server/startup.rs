@@ -34,6 +34,7 @@ use crate::readiness::Readiness;
 use crate::registry::{self, Registry, RegistryTasks};
 use crate::replica_manager::Checkpoints;
 use crate::security::Security;
+use crate::shard::decompression::Decompressor;
 use crate::shard::{Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
 use crate::tier::Tiers;
 use crate::{previous_broker_epoch, replication, tier};
@@ -86,6 +87,7 @@ pub(super) async fn begin(
     let (registry, registry_tasks) = Registry::new(&node).unzip();
     let builder = ShardBuilder {
         registry,
+        decompressor: Decompressor::new(Arc::clone(&node)),
         checkpoints: Arc::new(Checkpoints::new(Arc::clone(&logs), replicas.clone())),
         group_memory: Allowance::new(member_budget(&node.state().settings.broker, &*world.disk)),
         offset_memory: Allowance::new(offset_budget(&node.state().settings.broker, &*world.disk)),

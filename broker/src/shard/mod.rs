@@ -2,6 +2,7 @@
 //!
 //! This module builds the services and passes changes of the partition table on to them.
 
+pub(crate) mod decompression;
 pub(crate) mod groups;
 pub(crate) mod share;
 mod thread;
@@ -19,6 +20,7 @@ use engine::group::Groups;
 use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use engine::session::{FetchSessions, SessionConfig};
 
+use self::decompression::Decompressor;
 use self::share::SharePartitions;
 use self::transactions::TransactionServices;
 use self::validation::Validation;
@@ -52,6 +54,7 @@ pub(crate) struct ShardBuilder {
     pub(crate) offset_memory: Allowance,
     pub(crate) transaction_memory: Allowance,
     pub(crate) registry: Option<Arc<Registry>>,
+    pub(crate) decompressor: Arc<Decompressor>,
     pub(crate) shards: Router<Shard>,
     pub(crate) replicas: Router<ReplicaManager>,
 }
@@ -101,7 +104,11 @@ impl ShardBuilder {
                 sessions: RefCell::new(FetchSessions::new(sessions)),
                 news: RefCell::default(),
                 share: SharePartitions::default(),
-                validation: self.registry.map(Validation::new),
+                validation: Validation::new(
+                    Arc::clone(&replicas.node),
+                    self.registry,
+                    self.decompressor,
+                ),
                 router: self.shards,
                 replicas,
                 remote_log,
@@ -117,8 +124,7 @@ pub(crate) struct Shard {
     pub(crate) coordinator: Coordinator<Groups>,
     pub(crate) transactions: TransactionServices,
     pub(crate) share: SharePartitions,
-    /// `None` while the schema registry is off.
-    pub(crate) validation: Option<Rc<Validation>>,
+    pub(crate) validation: Validation,
     replication: Replication,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
@@ -188,6 +194,7 @@ impl PartitionListener for Shard {
 
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
         self.coordinator.topics_deleted(topics);
+        self.remote_log.tiers.forget_topics(topics.iter().map(|(_, id)| *id));
     }
 
     fn on_settings(&self, broker: &BrokerConfig) {

@@ -14,6 +14,7 @@ mod flushing;
 mod formation;
 mod groups;
 mod handovers;
+mod limits;
 mod nearest;
 mod recover;
 mod refusals;

@@ -424,6 +424,26 @@ groups:
           description: At 75%, the broker rejects new groups.
           runbook_url: docs/runbooks/group-memory.md
 
+      - alert: KlammStateMemoryNearLimit
+        expr: |
+          max by (namespace, klamm_io_cluster, state) (
+            label_replace(klamm_metadata_memory_bytes / klamm_metadata_memory_limit_bytes > 0.8,
+              "state", "metadata", "", "")
+            or label_replace(klamm_group_member_memory_bytes / klamm_group_member_memory_limit_bytes > 0.6,
+              "state", "members", "", "")
+            or label_replace(klamm_transaction_memory_bytes / klamm_transaction_memory_limit_bytes > 0.6,
+              "state", "transactions", "", "")
+            or label_replace(klamm_schema_registry_bytes / klamm_schema_registry_limit_bytes > 0.8,
+              "state", "schemas", "", "")
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The memory for {{ $labels.state }} in {{ $labels.namespace }}/{{ $labels.klamm_io_cluster }} is almost full
+          description: When it is full, brokers reject requests that would add more.
+          runbook_url: docs/runbooks/group-memory.md
+
       - alert: KlammDeadLettersFailing
         expr: |
           max by (namespace, klamm_io_cluster, group) (klamm_share_dead_letter_failing_seconds) > 10

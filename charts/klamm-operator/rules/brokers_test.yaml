@@ -47,6 +47,14 @@ tests:
         values: '0+60x480'
       - {series: 'klamm_group_offset_memory_limit_bytes{klamm_io_cluster="many groups"}', values: '100x480'}
       - {series: 'klamm_group_offset_memory_bytes{klamm_io_cluster="many groups"}', values: '65x480'}
+      - {series: 'klamm_metadata_memory_limit_bytes{klamm_io_cluster="much state"}', values: '100x480'}
+      - {series: 'klamm_metadata_memory_bytes{klamm_io_cluster="much state"}', values: '85x480'}
+      - {series: 'klamm_group_member_memory_limit_bytes{klamm_io_cluster="much state"}', values: '100x480'}
+      - {series: 'klamm_group_member_memory_bytes{klamm_io_cluster="much state"}', values: '85x480'}
+      - {series: 'klamm_transaction_memory_limit_bytes{klamm_io_cluster="much state"}', values: '100x480'}
+      - {series: 'klamm_transaction_memory_bytes{klamm_io_cluster="much state"}', values: '85x480'}
+      - {series: 'klamm_schema_registry_limit_bytes{klamm_io_cluster="much state"}', values: '100x480'}
+      - {series: 'klamm_schema_registry_bytes{klamm_io_cluster="much state"}', values: '85x480'}
       - {series: 'klamm_process_max_fds{klamm_io_cluster="open files"}', values: '100x480'}
       - {series: 'klamm_process_open_fds{klamm_io_cluster="open files"}', values: '95x480'}
       - {series: 'klamm_process_max_fds{klamm_io_cluster="connections"}', values: '100x480'}
@@ -104,6 +112,7 @@ tests:
           - {value: 1, labels: '{alertname="KlammOpenFilesNearLimit",klamm_io_cluster="open files"}'}
           - {value: 1, labels: '{alertname="KlammOpenFilesNearLimit",klamm_io_cluster="connections"}'}
           - {value: 1, labels: '{alertname="KlammGroupMemoryNearLimit",klamm_io_cluster="many groups"}'}
+          - {value: 4, labels: '{alertname="KlammStateMemoryNearLimit",klamm_io_cluster="much state"}'}
           - {value: 1, labels: '{alertname="KlammBucketFails",klamm_io_cluster="bucket fails"}'}
           - {value: 1, labels: '{alertname="KlammBucketFails",klamm_io_cluster="writes fail"}'}
           - {value: 1, labels: '{alertname="KlammBucketBehind",klamm_io_cluster="bucket behind"}'}

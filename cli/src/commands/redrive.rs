@@ -178,9 +178,13 @@ impl Redrive<'_> {
         // In a re-created topic, the offset belongs to another record. Older dead letters have no topic id.
         let is_same_topic =
             header::<wire::Uuid>(&letter, "topic.id").is_none_or(|id| id == metadata.id);
+        // After an unclean election or a restore, a later leader may have reused the offset.
+        let epoch = header(&letter, "leader.epoch").unwrap_or(i32::MAX);
         letter.headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
         let content = match (&letter.key, &letter.value, &letter.headers[..]) {
-            (None, None, []) if exists && is_same_topic => self.original(&source, offset).await?,
+            (None, None, []) if exists && is_same_topic => {
+                self.original(&source, offset).await?.filter(|it| it.leader_epoch <= epoch)
+            }
             (None, None, []) => None,
             _ => Some(letter),
         };

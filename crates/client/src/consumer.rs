@@ -20,6 +20,8 @@ use crate::error::Error;
 
 /// The first version of Fetch that names topics by their id.
 const FETCH_BY_ID: i16 = 13;
+/// The first version of Fetch that compares leader epochs.
+const EPOCHS_SINCE: i16 = 12;
 /// The first version of Fetch that says where the consumer is.
 const RACKS_SINCE: i16 = 11;
 /// After so long the leader is asked again which replica is the nearest.
@@ -52,6 +54,8 @@ pub struct ConsumerOptions {
     pub on_out_of_range: Option<crate::admin::OffsetAt>,
     /// Where we are: the leader may send us to a replica there (KIP-392).
     pub rack: Option<String>,
+    /// Whether to go back to where the log was truncated, if it has lost records that were read (KIP-320).
+    pub detects_truncation: bool,
 }
 
 impl Default for ConsumerOptions {
@@ -64,6 +68,7 @@ impl Default for ConsumerOptions {
             isolation: Isolation::Committed,
             on_out_of_range: None,
             rack: None,
+            detects_truncation: true,
         }
     }
 }
@@ -77,6 +82,8 @@ pub struct ConsumedRecord {
     pub partition: i32,
     /// Its place in the partition.
     pub offset: i64,
+    /// The leader epoch in which it was written.
+    pub leader_epoch: i32,
     /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
     /// Key; `None` is null.
@@ -95,11 +102,13 @@ struct Position {
     end: i64,
     /// The follower to read from that the leader has named, and until when.
     nearest: Option<(i32, Duration)>,
+    /// The leader epoch of the batch before `next`, if that was read.
+    last_epoch: Option<i32>,
 }
 
 impl Position {
     fn at(next: i64) -> Self {
-        Self { next, end: -1, nearest: None }
+        Self { next, end: -1, nearest: None, last_epoch: None }
     }
 }
 
@@ -126,7 +135,8 @@ impl Consumer {
 
     /// Reads `partition` from `offset` on; adds it if it was not there.
     pub fn seek(&mut self, partition: TopicPartition, offset: i64) {
-        self.positions.entry(partition).or_insert(Position::at(0)).next = offset;
+        let position = self.positions.entry(partition).or_insert(Position::at(0));
+        (position.next, position.last_epoch) = (offset, None);
     }
 
     /// The partitions with the offsets at which they are read next.
@@ -261,6 +271,10 @@ impl Consumer {
             let entry = FetchPartition {
                 partition: partition.partition,
                 fetch_offset: at.next,
+                last_fetched_epoch: at
+                    .last_epoch
+                    .filter(|_| self.options.detects_truncation && version >= EPOCHS_SINCE)
+                    .unwrap_or(-1),
                 partition_max_bytes: self.options.partition_max_bytes,
                 ..Default::default()
             };
@@ -335,6 +349,16 @@ impl Consumer {
         let next = self.positions[partition].next;
         Error::check(data.error_code, || format!("{partition} at offset {next}"), None)?;
         let position = self.positions.get_mut(partition).expect("only what is assigned is taken");
+        if data.diverging_epoch.end_offset >= 0 {
+            let end = data.diverging_epoch.end_offset.min(next);
+            if end < next {
+                tracing::warn!(
+                    "{partition}: the log was truncated; going back from offset {next} to {end}"
+                );
+            }
+            (position.next, position.last_epoch) = (end, None);
+            return Ok(());
+        }
         position.end = match self.options.isolation {
             Isolation::Uncommitted => data.high_watermark,
             Isolation::Committed if data.last_stable_offset >= 0 => data.last_stable_offset,
@@ -349,6 +373,9 @@ impl Consumer {
         };
         let unpacked = unpack(partition, position.next, &bytes, aborted, records);
         position.next = unpacked?;
+        let headers = Batches::new(&bytes).map_while(Result::ok).map(|it| *it.header());
+        let last = headers.take_while(|it| it.next_offset() <= position.next).last();
+        position.last_epoch = last.map(|it| it.leader_epoch).or(position.last_epoch);
         Ok(())
     }
 }
@@ -420,6 +447,7 @@ impl Walk<'_> {
                     topic: self.partition.topic.clone(),
                     partition: self.partition.partition,
                     offset: record.offset,
+                    leader_epoch: header.leader_epoch,
                     timestamp: record.timestamp,
                     key: record.key.map(part),
                     value: record.value.map(part),

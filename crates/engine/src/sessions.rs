@@ -65,6 +65,8 @@ pub enum Event {
         /// The epoch that was silent.
         epoch: i64,
     },
+    /// This node could not read heartbeats until now. Sessions that ended meanwhile are extended, once for each silence.
+    Stalled,
     /// Time has passed.
     Tick,
 }
@@ -94,6 +96,8 @@ struct Session {
     ends_at: Duration,
     /// How many of its heartbeats wait for an answer. A broker that has waited for long asks again.
     waiting: usize,
+    /// Whether a stall of the controller can no longer explain its silence.
+    is_final: bool,
 }
 
 impl Sessions {
@@ -123,6 +127,12 @@ impl Sessions {
             Event::Fenced { id, epoch } => self.brokers.retain(|known, session| {
                 *known != id || session.epoch > epoch || session.ends_at > now.tick
             }),
+            Event::Stalled => {
+                for session in self.brokers.values_mut().filter(|it| !it.is_final) {
+                    session.is_final = session.ends_at <= now.tick;
+                    session.ends_at = session.ends_at.max(now.after(config.timeout / 2));
+                }
+            }
             Event::Tick => {}
         }
         let silent = self.brokers.iter().filter(|(_, session)| session.ends_at <= now.tick);
@@ -145,12 +155,12 @@ impl Sessions {
         let same = known.filter(|known| known.epoch == epoch);
         let waiting = count(same.map_or(0, |known| known.waiting));
         let ends_at = if waiting > 0 { Duration::MAX } else { ends_at };
-        self.brokers.insert(id, Session { epoch, ends_at, waiting });
+        self.brokers.insert(id, Session { epoch, ends_at, waiting, is_final: false });
     }
 
     fn shorten(&mut self, id: BrokerId, ends_at: Duration) {
         if let Some(session) = self.brokers.get_mut(&id) {
-            session.ends_at = session.ends_at.min(ends_at);
+            (session.ends_at, session.is_final) = (session.ends_at.min(ends_at), true);
         }
     }
 
@@ -219,6 +229,21 @@ mod tests {
         check(&[(0, beat(1, 1)), (1500, beat(1, 1))], "1:1@3500");
         check(&[(0, beat(1, 1)), (3000, beat(1, 1))], "1:1@2000 1:1@5000");
         check(&[(0, beat(1, 1)), (0, beat(2, 2)), (1000, beat(2, 2))], "1:1@2000 2:2@3000");
+    }
+
+    #[test]
+    fn a_stall_of_the_controller_extends_a_session_once() {
+        let mut sessions = Sessions::new();
+        for event in [beat(1, 1), beat(2, 2), beat(3, 3), refused(3)] {
+            sessions.step(event, &CONFIG, at(0));
+        }
+        let mut fenced = |event, ms| -> Vec<i32> {
+            let effects = sessions.step(event, &CONFIG, at(ms)).into_iter();
+            effects.map(|Effect::Fence { id, .. }| id.0).collect()
+        };
+        assert_eq!(fenced(Event::Stalled, 9000), [3]);
+        assert_eq!(fenced(beat(1, 1), 9010), [3]);
+        assert_eq!(fenced(Event::Stalled, 20_000), [2, 3]);
     }
 
     #[test]

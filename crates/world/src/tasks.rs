@@ -17,7 +17,7 @@ pub enum Pool {
     Flush,
     /// Reads that miss the page cache, and index look-ups.
     Read,
-    /// Opening, recovering, renaming; decompression of large batches.
+    /// Opening, recovering, renaming.
     Files,
     /// Compaction and deletion, at a lower CPU priority.
     Clean,
@@ -25,6 +25,8 @@ pub enum Pool {
     Write,
     /// Parsing schemas and validating records.
     Schemas,
+    /// Checking and converting batches that are large once they are decompressed.
+    Codecs,
 }
 
 /// Runs work. A broker's work ends with its `Tasks`: nothing outlives it.

@@ -389,8 +389,8 @@ mod tests {
     fn each_alert_has_a_mishap() {
         let mut alerts = declared("alert").expect("there are rules");
         alerts.retain(|alert| !MISHAPS.iter().any(|it| it.raises.contains(&alert.as_str())));
-        // This one has a rule test only, because it takes tens of thousands of groups.
-        alerts.retain(|alert| alert != "KlammGroupMemoryNearLimit");
+        // These have rule tests only, because they take tens of thousands of requests.
+        alerts.retain(|alert| !alert.ends_with("MemoryNearLimit"));
         // These have rule tests only, because the clusters of this module are not secured.
         assert_eq!(
             alerts,

@@ -346,7 +346,11 @@ impl Admin for Model {
     fn queue_offsets(&self, group: String) -> Asked<'_, BTreeMap<Partition, ShareOffset>> {
         self.call(move |state| {
             let starts = state.groups[&group].committed.clone().into_iter();
-            Ok(starts.map(|(at, start)| (at, ShareOffset { start, lag: Some(1) })).collect())
+            Ok(starts
+                .map(|(at, start)| {
+                    (at, ShareOffset { start, lag: Some(1), pending_dead_letters: 0 })
+                })
+                .collect())
         })
     }
 

@@ -238,7 +238,8 @@ fn append(
     acks: i16,
 ) -> oneshot::Receiver<AppendOutcome> {
     let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-    Produced { id: target, writer, batch, acks }.submit(call.shard())
+    Produced { id: target, writer, batch, acks }
+        .submit_in_order(call.shard(), &call.context.produce_queues)
 }
 
 async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {

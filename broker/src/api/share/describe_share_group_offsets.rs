@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::admin::PENDING_DEAD_LETTERS_TAG;
 use engine::Offset;
 use engine::group::Position;
 use engine::share::ShareError;
@@ -54,9 +55,13 @@ async fn describe(
     let (state, id) = (call.state(), request.group_id.clone());
     // As in Kafka, a missing group has no offsets.
     let positions = look(call.shard(), &request.group_id, move |groups| {
-        groups.share_group(&id).iter().flat_map(|it| it.positions(&state.image)).collect()
+        let Ok(group) = groups.share_group(&id) else { return Default::default() };
+        let pending =
+            |it: &Position| group.pending_dead_letters((it.topic_id, it.partition.partition));
+        group.positions(&state.image).map(|it| ((id_of(&it), pending(&it)), it)).unzip()
     });
-    let positions: Vec<Position> = positions.await.map_err(|it| it.code())?;
+    let (pending, positions): (BTreeMap<PartitionId, u64>, Vec<Position>) =
+        positions.await.map_err(|it| it.code())?;
     let by_topic: BTreeMap<&str, &[Position]> = positions
         .chunk_by(|a, b| a.topic_id == b.topic_id)
         .map(|all| (&*all[0].partition.topic, all))
@@ -80,7 +85,12 @@ async fn describe(
                 topic.and_then(|_| by_topic.get(name)?.get(usize::try_from(index).ok()?));
             let lag = position
                 .and_then(|it| Some((ends.get(&id_of(it))? - it.offset - it.completed).max(0)));
+            let mut unknown = wire::TaggedFields::default();
+            if let Some(count @ 1..) = position.map(|it| pending[&id_of(it)]) {
+                unknown.push(PENDING_DEAD_LETTERS_TAG, count.to_be_bytes().to_vec().into());
+            }
             PartitionResponse {
+                unknown,
                 partition_index: index,
                 start_offset: position.map_or(-1, |it| it.offset),
                 leader_epoch: topic

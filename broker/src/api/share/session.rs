@@ -39,18 +39,23 @@ impl SessionOwner {
 impl Drop for SessionOwner {
     fn drop(&mut self) {
         for session in self.apis.share_sessions().disconnect(self.connection) {
-            release(&self.shards, &session);
+            release(&self.shards, &session, None);
         }
     }
 }
 
-pub(super) fn release(shards: &Router<Shard>, session: &SessionKey) {
+/// Releases the locks of a session that its member has closed.
+pub(super) fn close(call: &RequestContext, session: &SessionKey) {
+    release(&call.shard().router, session, Some(call.now().tick));
+}
+
+fn release(shards: &Router<Shard>, session: &SessionKey, closed_at: Option<std::time::Duration>) {
     for index in 0..shards.len() {
         let session = session.clone();
         shards.shard(index).send(Box::new(move |shard| {
             // A shutdown closes all connections, which must not use up delivery attempts.
             if !*shard.replicas.node.lifecycle.stopping().borrow() {
-                shard.share.release(&session);
+                shard.share.release(&session, closed_at);
             }
         }));
     }

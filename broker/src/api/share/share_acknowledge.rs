@@ -38,7 +38,7 @@ async fn acknowledge(
     });
     let applied = session::acknowledge(call, &key, acks).await;
     if request.share_session_epoch == CLOSE_EPOCH {
-        session::release(&call.shard().router, &key);
+        session::close(call, &key);
     }
     let results = session::confirm(call, applied).await;
 

@@ -82,7 +82,7 @@ impl Fetch<'_> {
         });
         let applied = session::acknowledge(call, &key, acks).await;
         if request.share_session_epoch == CLOSE_EPOCH {
-            session::release(&call.shard().router, &key);
+            session::close(call, &key);
         }
         let acquired = match request.is_renew_ack || partitions.is_empty() {
             true => ByPartition::new(),
@@ -183,7 +183,7 @@ impl Fetch<'_> {
             let found = acquire(call, read, &partitions).await;
             if !found.is_empty() && !is_open() {
                 // The session ended during the read, and its release may have come before these locks.
-                session::release(&call.shard().router, key);
+                session::close(call, key);
                 return ByPartition::new();
             }
             if is_last || !found.is_empty() {

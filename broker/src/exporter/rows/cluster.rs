@@ -22,6 +22,15 @@ metrics! {
     /// a failover.
     Gauge active_controller() = |seen, to| to.value(u64::from(seen.is_controller));
 
+    /// Estimated memory of the metadata and of an equal share of the replicas.
+    Gauge metadata_memory_bytes() = |seen, to| to.value(seen.state.image.memory_bytes());
+
+    /// Memory limit for the metadata (`klamm.metadata.memory.bytes`). At the limit, the active controller rejects new
+    /// topics, partitions, group settings, ACLs, users and quotas.
+    Gauge metadata_memory_limit_bytes() = |seen, to| {
+        to.value(seen.exporter.controller.metadata_budget.limit(&seen.state.settings.broker));
+    };
+
     /// Current term of the metadata quorum, as seen by this node. Increases with each election.
     Gauge quorum_term() = |seen, to| {
         if let Some(quorum) = &seen.quorum {

@@ -25,7 +25,7 @@ metrics! {
     };
 
     /// Records that were rejected or reached the delivery limit in a group without a dead-letter
-    /// topic.
+    /// topic, and pending dead letters that were deleted with their group or topic.
     Counter share_discarded_records_total() = |seen, to| {
         to.value(seen.exporter.metrics.sum(|it| it.share.discarded.get()));
     };

@@ -108,6 +108,7 @@ async fn build(
         group: partition.group.to_string(),
         source: partition.log.borrow().name().clone(),
         source_id: partition.id.topic,
+        leader_epoch: partition.log.borrow().settings.place.leader_epoch,
         ranges: ranges.to_vec(),
         max_bytes,
         timestamp: node.now().wall_ms,

@@ -61,10 +61,13 @@ impl SharePartitions {
         self.loaded.take().values().flat_map(BTreeMap::values).for_each(|it| it.close());
     }
 
-    /// Releases the locks of a session that has ended.
-    pub(crate) fn release(&self, session: &SessionKey) {
+    /// Releases the locks of a session that has ended. `closed_at` is set if its member closed it.
+    pub(crate) fn release(&self, session: &SessionKey, closed_at: Option<std::time::Duration>) {
         for partition in self.loaded.borrow().values().filter_map(|it| it.get(&session.group)) {
-            partition.change(|state| state.release_member(&session.member));
+            partition.change(|state| match closed_at {
+                Some(now) => state.close_member(&session.member, now),
+                None => state.release_member(&session.member),
+            });
         }
     }
 

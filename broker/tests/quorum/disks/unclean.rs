@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::Admin;
-use client::admin::Committed;
+use client::admin::{Committed, OffsetAt};
+use client::{Admin, Consumer, ConsumerOptions, GroupConsumer, GroupOptions};
 
 use crate::cluster::{Cluster, NODES, run_with};
 use crate::tiers::bucket::{TOPIC, alter, elect_unclean, has_all, leader, partition, produce};
@@ -152,4 +152,88 @@ fn a_returning_leader_sets_its_committed_records_aside_and_counts_them() {
         assert!(metrics.contains("\nklamm_truncated_committed_records_total 20\n"), "{metrics}");
         assert!(metrics.contains("/data/orders-0-truncated."), "{metrics}");
     });
+}
+
+#[test]
+fn running_consumers_go_back_to_where_the_log_was_cut() {
+    let settings = [("min.insync.replicas", "1"), ("offsets.topic.num.partitions", "1")];
+    run_with(6306, &settings, async |cluster| {
+        let admin = leave_second_behind(cluster).await;
+        let options = GroupOptions {
+            start: OffsetAt::Earliest,
+            session_timeout: Duration::from_secs(120),
+            ..GroupOptions::new("readers", vec![TOPIC.into()])
+        };
+        let reading = ConsumerOptions { detects_truncation: false, ..Default::default() };
+        let mut member = GroupConsumer::new(cluster.clients(), options, reading);
+        let mut alone = Consumer::new(cluster.clients(), ConsumerOptions::default());
+        alone.seek(partition(), 0);
+        while member.positions().get(&partition()) != Some(&40) {
+            member.poll().await.unwrap();
+        }
+        member.commit().await.unwrap();
+        assert_eq!(alone.poll().await.unwrap().len(), 40);
+
+        elect_second(cluster, &admin).await;
+        produce(cluster, 20..50).await;
+        let mut offsets = [(); 2].map(|()| std::collections::BTreeSet::new());
+        for _ in 0..30 {
+            offsets[0].extend(member.poll().await.unwrap_or_default().iter().map(|it| it.offset));
+            offsets[1].extend(alone.poll().await.unwrap().iter().map(|it| it.offset));
+        }
+        assert_eq!(offsets, [(20..50).collect(), (20..50).collect()]);
+    });
+}
+
+#[test]
+fn a_quorum_recovery_lowers_offsets_to_the_end_of_the_surviving_log() {
+    let settings = [("min.insync.replicas", "1"), ("offsets.topic.num.partitions", "1")];
+    run_with(6307, &settings, async |cluster| {
+        let through = cluster.settle().await;
+        create_on(cluster, through, TOPIC, &NODES).await;
+        produce(cluster, 0..20).await;
+        // As if records up to this offset had reached only the lost brokers.
+        let admin = Admin::new(cluster.clients());
+        let offsets = [(partition(), Committed { offset: 40, ..Default::default() })].into();
+        admin.commit_offsets("readers", &offsets).await.unwrap();
+        NODES.into_iter().for_each(|id| cluster.kill(id));
+        [2, 3].into_iter().for_each(|id| cluster.wipe(id));
+        crate::recover::recover(cluster, 1);
+        NODES.into_iter().for_each(|id| cluster.start(id));
+        cluster.settle().await;
+        produce(cluster, 20..50).await;
+        has_all(cluster, 0, 50).await;
+        assert_eq!(admin.fetch_offsets("readers").await.unwrap()[&partition()].offset, 20);
+    });
+}
+
+#[test]
+fn offsets_are_lowered_if_the_only_replica_starts_without_its_last_records() {
+    run_with(
+        6308,
+        &[("min.insync.replicas", "1"), ("klamm.flush.interval.ms", "60000")],
+        async |cluster| {
+            cluster.start(FIRST);
+            let through = cluster.settle().await;
+            create_on(cluster, through, TOPIC, &[FIRST]).await;
+            let admin = Admin::new(cluster.clients());
+            alter(&admin, &[("klamm.durability", "replicated")]).await;
+            produce(cluster, 0..20).await;
+            pause(cluster, 70).await;
+            let disk = cluster.simulation.world(cluster.host(FIRST)).disk;
+            let log = std::path::Path::new("/data/orders-0/00000000000000000000.log");
+            let kept = disk.read(log).unwrap();
+            produce(cluster, 20..40).await;
+            let offsets = [(partition(), Committed { offset: 40, ..Default::default() })].into();
+            admin.commit_offsets("readers", &offsets).await.unwrap();
+            // This writes a checkpoint with the high watermark, before the next flush.
+            admin.delete_records(&[(partition(), 1)].into()).await.unwrap();
+            cluster.kill(FIRST);
+            cluster.simulation.world(cluster.host(FIRST)).disk.write_atomic(log, &kept).unwrap();
+            cluster.start(FIRST);
+            cluster.settle().await;
+            produce(cluster, 20..50).await;
+            assert_eq!(admin.fetch_offsets("readers").await.unwrap()[&partition()].offset, 20);
+        },
+    );
 }

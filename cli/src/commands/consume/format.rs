@@ -226,6 +226,7 @@ mod tests {
 
     fn record() -> ConsumedRecord {
         ConsumedRecord {
+            leader_epoch: 0,
             topic: "orders".to_owned(),
             partition: 3,
             offset: 42,

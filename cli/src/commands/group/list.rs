@@ -88,6 +88,9 @@ pub(super) struct DeleteArgs {
     /// Group ids
     #[arg(required = true)]
     groups: Vec<String>,
+    /// Delete a share group even if it has dead letters that are not written yet
+    #[arg(long)]
+    discard_dead_letters: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -96,6 +99,16 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
         for group in &args.groups {
+            // Only Klamm's share groups report any, and the deletion has its own errors.
+            let offsets = admin.share_offsets(group).await.unwrap_or_default();
+            let pending: u64 = offsets.values().map(|it| it.pending_dead_letters).sum();
+            if pending > 0 && !args.discard_dead_letters {
+                return Err(Failure::new(format!(
+                    "group {} has {pending} dead letter(s) that are not written yet",
+                    output::printable(group)
+                ))
+                .hint("fix its dead-letter topic first, or add --discard-dead-letters"));
+            }
             admin.delete_group(group).await?;
             output::line(format_args!("deleted {}", output::printable(group)))?;
         }

@@ -71,7 +71,11 @@ impl Admin {
             return self.share_offsets(group).await;
         }
         let committed = self.fetch_offsets(group).await?.into_iter();
-        Ok(committed.map(|(at, it)| (at, ShareOffset { start: it.offset, lag: None })).collect())
+        Ok(committed
+            .map(|(at, it)| {
+                (at, ShareOffset { start: it.offset, lag: None, pending_dead_letters: 0 })
+            })
+            .collect())
     }
 
     async fn describe_consumer_group(&self, group: &str) -> Result<GroupDescription, Error> {

@@ -38,7 +38,7 @@ pub use offsets::{Committed, FoundOffset, OffsetAt};
 pub use quorum::QuorumFacts;
 pub use quotas::QuotaEntity;
 pub use replicas::{Elections, PREVIEW_UNCLEAN_ELECTION, PerPartition, ReplicaMove};
-pub use share::ShareOffset;
+pub use share::{PENDING_DEAD_LETTERS_TAG, ShareOffset};
 pub use tiers::VerifiedSegment;
 pub use topics::{ChangedTopics, CreatedTopic, NewTopic};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};

@@ -21,6 +21,16 @@ pub struct ShareOffset {
     pub start: i64,
     /// The number of such offsets, if the leader could be reached.
     pub lag: Option<i64>,
+    /// The records that wait for the dead-letter topic. Only Klamm reports them.
+    pub pending_dead_letters: u64,
+}
+
+/// The tagged field with [`ShareOffset::pending_dead_letters`] in a DescribeShareGroupOffsets response.
+pub const PENDING_DEAD_LETTERS_TAG: u32 = 10_000;
+
+fn pending_dead_letters(fields: &wire::TaggedFields) -> u64 {
+    let field = fields.as_slice().iter().find(|it| it.tag == PENDING_DEAD_LETTERS_TAG);
+    field.and_then(|it| it.bytes[..].try_into().ok()).map_or(0, u64::from_be_bytes)
 }
 
 impl Admin {
@@ -86,6 +96,7 @@ impl Admin {
                         ShareOffset {
                             start: it.start_offset,
                             lag: (it.lag >= 0).then_some(it.lag),
+                            pending_dead_letters: pending_dead_letters(&it.unknown),
                         },
                     );
                 }

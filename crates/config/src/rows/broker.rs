@@ -211,11 +211,14 @@ settings! {
             row("transaction.max.timeout.ms", Kind::Int, "900000").valid(Valid::AtLeast(1));
         /// How long an unused transactional id is kept.
         transactional_id_expiration_ms: i32 =
-            row("transactional.id.expiration.ms", Kind::Int, "604800000").valid(Valid::AtLeast(1));
+            row("transactional.id.expiration.ms", Kind::Int, "604800000")
+                .valid(Valid::AtLeast(1))
+                .cluster_wide();
         /// How often expired transactional ids are removed.
         transaction_expiry_interval_ms: i32 =
             row("transaction.remove.expired.transaction.cleanup.interval.ms", Kind::Int, "3600000")
-                .valid(Valid::AtLeast(1));
+                .valid(Valid::AtLeast(1))
+                .cluster_wide();
 
         /// The interval of heartbeats to the controller. A value above 750 takes effect only if
         /// `broker.session.timeout.ms` is set as well.
@@ -383,6 +386,11 @@ settings! {
         /// The memory budget shared by requests, responses, caches, queues and group member
         /// metadata; 0 means half of the cgroup memory limit, up to 512 MiB.
         memory_bytes: i64 = row("klamm.memory.bytes", Kind::Long, "0").valid(Valid::AtLeast(0));
+        /// The memory of each broker for topics, replicas, settings, ACLs, users and quotas. The
+        /// controller rejects requests that would exceed it. 0 means a quarter of the controller's
+        /// cgroup memory limit, or 4 GiB without one.
+        metadata_memory_bytes: i64 =
+            row("klamm.metadata.memory.bytes", Kind::Long, "0").valid(Valid::AtLeast(0)).cluster_wide();
         /// The memory for caching the newest records, divided among the shards. If
 /// `klamm.memory.bytes` is below 512 MiB, the cache takes at most an eighth of it.
         tail_cache_bytes: i64 =

@@ -1,10 +1,11 @@
-//! Bounds the state that outlives a group's members: the group itself and its committed offsets.
+//! Bounds the state that outlives a group's members: the group itself, its offsets and its reset journal.
 //!
 //! Only growth is refused. A coordinator that loads more than its budget still serves what it has.
 
 use std::sync::Arc;
 
 use super::offset_store::offset_bytes;
+use super::state::Group;
 use super::{CommitReply, GroupError, Groups, JoinReply, OffsetToCommit, Reply, Request};
 use crate::TopicPartition;
 
@@ -35,6 +36,20 @@ impl Groups {
         self.retained = memory;
     }
 
+    pub(super) fn change_journal(&mut self, id: &Arc<str>, change: impl FnOnce(&mut Group)) {
+        let group = self.group_mut(id);
+        let before = group.journal_bytes();
+        change(group);
+        let after = group.journal_bytes();
+        self.group_bytes = self.group_bytes - before + after;
+    }
+
+    /// Resets and transactions add state even for existing offsets. They may exceed the limit by a quarter, so that they
+    /// still work when it is reached.
+    pub(super) fn has_reserve(&self) -> bool {
+        self.retained.used < self.retained.limit.saturating_add(self.retained.limit / 4)
+    }
+
     /// The refusal of a request that would exceed the budget.
     pub(super) fn refuse_growth(&self, request: &Request) -> Option<Reply> {
         const FULL: GroupError = GroupError::CoordinatorNotAvailable;
@@ -59,8 +74,8 @@ impl Groups {
             }
             Request::Reset(it) => {
                 let offsets = it.targets.iter().map(|it| (&it.partition, &*it.metadata));
-                let is_admitted =
-                    self.is_share_group(&it.group) || self.admits_offsets(&it.group, offsets);
+                let is_admitted = self.is_share_group(&it.group)
+                    || (self.has_reserve() && self.admits_offsets(&it.group, offsets));
                 (!is_admitted).then_some(Reply::Reset(Err(FULL)))
             }
             _ => None,

@@ -43,6 +43,7 @@ mod share;
 mod state;
 mod sync;
 mod transactional;
+mod truncation;
 
 pub use budget::RetainedMemory;
 pub use cluster::ClusterView;
@@ -214,7 +215,8 @@ impl Groups {
         if let Some(reply) = self.refuse_growth(&request) {
             return self.finish(Vec::new(), vec![(token, reply)]);
         }
-        let (reply, (records, mut replies)) = match request {
+        let (mut records, mut replies) = self.apply_truncations(&request, now);
+        let (reply, gathered) = match request {
             Request::ConsumerHeartbeat(request, caller) => {
                 let (result, gathered) = self.consumer_heartbeat(&request, &caller, now);
                 (Some(Reply::ConsumerHeartbeat(result)), gathered)
@@ -245,7 +247,8 @@ impl Groups {
                 (Some(Reply::Reset(done)), gathered)
             }
         };
-        replies.extend(reply.map(|reply| (token, reply)));
+        records.extend(gathered.0);
+        replies.extend(gathered.1.into_iter().chain(reply.map(|reply| (token, reply))));
         self.finish(records, replies)
     }
 
@@ -260,6 +263,9 @@ impl Groups {
                 Some(group) => group.classic_heartbeat(&request.member, step),
                 None => group.heartbeat(request, step.now),
             });
+        if alive.is_ok() && self.has_outdated_members(&request.group, now) {
+            return Err(GroupError::RebalanceInProgress);
+        }
         alive
     }
 
@@ -627,11 +633,11 @@ impl Groups {
             GroupRecord::Encoded(_) => {}
             GroupRecord::Group { group, value: None } => self.forget_group(&group),
             GroupRecord::Reset { group, value: Some(reset), .. } => {
-                self.group_mut(&group).put_reset(reset);
+                self.change_journal(&group, |group| group.put_reset(reset));
             }
             GroupRecord::Reset { group, token, value: None } => {
-                if let Some(group) = self.groups.get_mut(&group) {
-                    group.resets.retain(|reset| reset.token != token);
+                if self.groups.contains_key(&group) {
+                    self.change_journal(&group, |it| it.resets.retain(|it| it.token != token));
                 }
             }
         }

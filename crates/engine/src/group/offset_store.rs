@@ -41,9 +41,9 @@ pub(super) struct OffsetStore {
 }
 
 impl OffsetStore {
-    /// Estimated memory of all offsets, without pending ones.
+    /// Estimated memory of all offsets, including pending ones.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.pending.bytes
     }
 
     pub(super) fn of(&self, group: &str) -> &GroupOffsets {

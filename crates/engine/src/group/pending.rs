@@ -3,9 +3,10 @@
 //! As in compaction, the record with the highest log position wins, regardless of the order of the markers. A plain
 //! commit, a reset or a deletion therefore discards the offsets that were pending before it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::offset_store::offset_bytes;
 use super::offsets::CommittedOffset;
 use super::records::GroupRecord;
 use crate::TopicPartition;
@@ -17,8 +18,10 @@ type Queue = Vec<(i64, CommittedOffset)>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct PendingOffsets {
     by_group: BTreeMap<Arc<str>, BTreeMap<TopicPartition, Queue>>,
-    /// May also name offsets that have been discarded.
-    by_producer: BTreeMap<i64, BTreeSet<(Arc<str>, TopicPartition)>>,
+    /// The estimated memory of each offset. May also name offsets that have been discarded.
+    by_producer: BTreeMap<i64, BTreeMap<(Arc<str>, TopicPartition), usize>>,
+    /// The sum of those estimates.
+    pub(super) bytes: usize,
 }
 
 impl PendingOffsets {
@@ -43,7 +46,11 @@ impl PendingOffsets {
         offset: CommittedOffset,
     ) {
         let key = (Arc::clone(&group), partition.clone());
-        self.by_producer.entry(producer_id).or_default().insert(key);
+        // It is in both maps, and its queue has an allocation of its own.
+        let bytes = 2 * offset_bytes(&partition, &offset.metadata);
+        self.bytes += bytes;
+        self.bytes -=
+            self.by_producer.entry(producer_id).or_default().insert(key, bytes).unwrap_or(0);
         let queue = self.by_group.entry(group).or_default().entry(partition).or_default();
         queue.retain(|(owner, _)| *owner != producer_id);
         queue.push((producer_id, offset));
@@ -55,7 +62,7 @@ impl PendingOffsets {
 
     /// The offsets that take effect if a producer commits.
     pub(super) fn records_of(&self, producer_id: i64) -> Vec<GroupRecord> {
-        let keys = self.by_producer.get(&producer_id).into_iter().flatten().cloned();
+        let keys = self.by_producer.get(&producer_id).into_iter().flat_map(BTreeMap::keys).cloned();
         let records = keys.filter_map(|(group, partition)| {
             let queue = self.by_group.get(&group)?.get(&partition)?;
             let (_, offset) = queue.iter().find(|(owner, _)| *owner == producer_id)?;
@@ -66,7 +73,9 @@ impl PendingOffsets {
 
     /// Removes a producer's offsets. A commit also discards older offsets of other producers.
     pub(super) fn end(&mut self, producer_id: i64, commit: bool) {
-        for (group, partition) in self.by_producer.remove(&producer_id).unwrap_or_default() {
+        for ((group, partition), bytes) in self.by_producer.remove(&producer_id).unwrap_or_default()
+        {
+            self.bytes -= bytes;
             self.update(&group, &partition, |queue| {
                 if let Some(at) = queue.iter().position(|(owner, _)| *owner == producer_id) {
                     let from = if commit { 0 } else { at };

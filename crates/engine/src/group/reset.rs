@@ -143,17 +143,7 @@ impl Group {
         reset: &Reset,
         step: &Step<'_>,
     ) -> Vec<GroupRecord> {
-        let mut snapshot = self.snapshot();
-        snapshot.members.clear();
-        snapshot.generation = reset.generation;
-        snapshot.protocol = None;
-        snapshot.leader = None;
-        snapshot.state_since_ms = step.now.wall_ms;
-        let group = Arc::clone(&self.id);
-        let mut records = Vec::new();
-        if self.incremental.is_none() {
-            records.push(GroupRecord::Group { group, value: Some(snapshot) });
-        }
+        let mut records = Vec::from_iter(self.fenced_record(reset.generation, step));
         records.extend(request.targets.iter().map(|target| GroupRecord::Offset {
             group: Arc::clone(&self.id),
             partition: target.partition.clone(),
@@ -182,9 +172,23 @@ impl Group {
         self.resets[..excess].iter().map(|old| GroupRecord::reset_tombstone(&self.id, &old.token))
     }
 
+    /// The record of a classic group after [`Self::fence`].
+    pub(super) fn fenced_record(&self, generation: i32, step: &Step<'_>) -> Option<GroupRecord> {
+        self.incremental.is_none().then(|| {
+            let mut snapshot = self.snapshot();
+            snapshot.members.clear();
+            snapshot.generation = generation;
+            snapshot.protocol = None;
+            snapshot.leader = None;
+            snapshot.state_since_ms = step.now.wall_ms;
+            GroupRecord::Group { group: Arc::clone(&self.id), value: Some(snapshot) }
+        })
+    }
+
     /// Drops all members and opens `generation`, empty. Members that were given an id and have not
     /// come back yet stay welcome.
-    fn fence(&mut self, generation: i32, step: &mut Step<'_>) {
+    pub(super) fn fence(&mut self, generation: i32, step: &mut Step<'_>) {
+        self.fenced_below = Some(generation);
         if let Some(group) = &mut self.incremental {
             return group.fence(generation, step.now);
         }
@@ -202,6 +206,12 @@ impl Group {
         self.came_from_empty = false;
         self.state_since_ms = Some(step.now.wall_ms);
         self.refresh_subscriptions();
+    }
+
+    /// Estimated memory of the journal.
+    pub(super) fn journal_bytes(&self) -> usize {
+        let moves = self.resets.iter().flat_map(|reset| &reset.moves);
+        self.resets.len() * 256 + moves.map(|it| 160 + it.partition.topic.len()).sum::<usize>()
     }
 
     /// Files a journal entry, in the order of generations; the same token replaces itself.

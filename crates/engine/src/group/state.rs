@@ -156,6 +156,10 @@ pub(super) struct Group {
     pub(super) subscribed: Option<BTreeSet<Arc<str>>>,
     /// Oldest first.
     pub(super) resets: Vec<Reset>,
+    /// The generation at which this coordinator last removed all members.
+    pub(super) fenced_below: Option<i32>,
+    /// The metadata version against which its offsets were last checked for truncations.
+    pub(super) checked_version: u64,
     /// Not later than the earliest deadline of all in here.
     pub(super) wake: Option<Duration>,
     /// What members and ids that were given out take in memory.
@@ -189,6 +193,8 @@ impl Group {
             new_member_added: false,
             subscribed: None,
             resets: Vec::new(),
+            fenced_below: None,
+            checked_version: 0,
             wake: None,
             member_bytes: 0,
             joining: 0,
@@ -358,7 +364,7 @@ impl Group {
         if let Some(instance_id) = instance_id {
             let holder = self.static_members.get(instance_id).ok_or(GroupError::UnknownMemberId)?;
             if **holder != *id {
-                let fence = self.resets.last().map(|reset| reset.generation);
+                let fence = self.resets.last().map(|reset| reset.generation).max(self.fenced_below);
                 let dropped =
                     generation.zip(fence).is_some_and(|(generation, fence)| generation < fence);
                 return Err(if dropped || self.members[holder].is_silent {

@@ -19,7 +19,10 @@ impl Groups {
         now: Now,
     ) -> Effects {
         let prepared = self.check_committer(request).and_then(|()| {
-            if !self.admits_commit(&request.group, &request.offsets) {
+            if request.member.generation >= 0 && self.has_outdated_members(&request.group, now) {
+                return Err(GroupError::IllegalGeneration);
+            }
+            if !self.has_reserve() || !self.admits_commit(&request.group, &request.offsets) {
                 return Err(GroupError::CoordinatorNotAvailable);
             }
             let (reply, records) =

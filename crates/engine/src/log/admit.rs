@@ -8,7 +8,7 @@
 
 use bytes::BytesMut;
 use wire::record::compress::check_framing;
-use wire::record::scan::{KEY_BYTES_MAX, Payload, scan, scan_decompressed};
+use wire::record::scan::{KEY_BYTES_MAX, Payload, scan_decompressed, scan_within};
 use wire::record::{
     Batch, BatchError, Codec, CompressError, Header, Limits, Outline, RecordError, ScanError,
     TimestampType, batch,
@@ -101,6 +101,8 @@ pub enum Origin {
     Client,
     /// A producer whose batch passed [`Origin::of_decompressed`]. It is decompressed again only if a topic setting needs that.
     CheckedClient,
+    /// A producer whose batch passed [`validate`]. Only its header is checked again.
+    ValidatedClient,
     /// A coordinator of this broker: may write control batches, larger ones, and any timestamp.
     Coordinator,
 }
@@ -146,13 +148,65 @@ pub fn admit(
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<Accepted, AdmitError> {
+    admit_within(bytes, origin, config, now_ms, usize::MAX)
+}
+
+/// Whether admitting this batch takes decompression or compression, which can be far more work than its size suggests.
+pub fn needs_codec(bytes: &[u8], config: &LogConfig) -> bool {
+    Header::parse(bytes).is_ok_and(|header| {
+        header.codec() != Ok(Codec::None)
+            || config.packing.is_some_and(|it| it.codec != Codec::None)
+    })
+}
+
+/// Checks a producer's batch and converts it to the topic's codec, so that the log need not. Returns the work that this took,
+/// in decompressed bytes, or `None` if it would exceed `work_max`. The batch is unchanged then.
+///
+/// # Errors
+/// When the batch may not enter.
+pub fn validate(
+    bytes: &mut BytesMut,
+    origin: Origin,
+    config: &LogConfig,
+    now_ms: i64,
+    work_max: usize,
+) -> Result<Option<usize>, AdmitError> {
+    /// Compressing a byte is about this much more work than decompressing one.
+    const COMPRESSION_WORK: usize = 16;
+    let header = Header::parse(bytes).map_err(damaged)?;
+    let converts = config.packing.is_some_and(|it| header.codec() != Ok(it.codec));
+    let weight = if converts { COMPRESSION_WORK } else { 1 };
+    let bytes_max = work_max / weight;
+    let accepted = match admit_within(bytes, origin, config, now_ms, bytes_max) {
+        Err(AdmitError::Packed(CompressError::TooLarge { bound, .. })) if bound == bytes_max => {
+            return Ok(None);
+        }
+        result => result?,
+    };
+    let work = header.size + accepted.payload.map_or(0, |it| it.len);
+    let Some(repacked) = repack(bytes, &accepted, config)? else { return Ok(Some(work)) };
+    *bytes = repacked;
+    Ok(Some(work.saturating_mul(COMPRESSION_WORK)))
+}
+
+fn admit_within(
+    bytes: &mut [u8],
+    origin: Origin,
+    config: &LogConfig,
+    now_ms: i64,
+    bytes_max: usize,
+) -> Result<Accepted, AdmitError> {
     let batch = Batch::parse(bytes).map_err(damaged)?;
     let mut header = *batch.header();
     check_header(&header, bytes.len(), origin, config)?;
-    batch.verify().map_err(damaged)?;
+    if origin != Origin::ValidatedClient {
+        batch.verify().map_err(damaged)?;
+    }
     let walked = match origin {
-        Origin::Client | Origin::CheckedClient => check_records(&batch, origin, config, now_ms)?,
-        Origin::Coordinator => None,
+        Origin::Client | Origin::CheckedClient => {
+            check_records(&batch, origin, config, now_ms, bytes_max)?
+        }
+        Origin::ValidatedClient | Origin::Coordinator => None,
     };
     let (largest, payload) = walked.unzip();
     let mut append_time_ms = None;
@@ -271,6 +325,7 @@ fn check_records(
     origin: Origin,
     config: &LogConfig,
     now_ms: i64,
+    bytes_max: usize,
 ) -> Result<Option<(i64, Payload)>, AdmitError> {
     let header = batch.header();
     let by_creator = config.timestamp_type == TimestampType::CreateTime;
@@ -294,7 +349,7 @@ fn check_records(
     check_framing(codec, batch.payload()).map_err(AdmitError::Packed)?;
     let (mut invalid, mut mistimed, mut largest, mut index) = (Vec::new(), Vec::new(), -1, 0);
     // The header counts one record per offset, so ascending offsets have no gaps.
-    let scanned = scan(&batch.with_create_time(), |record| {
+    let scanned = scan_within(&batch.with_create_time(), bytes_max, |record| {
         if invalid.len() < FAULTS_MAX
             && let Some(message) = record_problem(record, codec, config)
         {

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use wire::record::{BatchBuilder, Batches, HEADER_LEN, Limits, Record};
 
 use super::{Cause, PendingRange};
-use crate::{Offset, TopicId, TopicPartition};
+use crate::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
 /// Records of a batch that decompresses to more than this are not copied.
 const DECOMPRESSED_MAX: usize = 32 << 20;
@@ -21,6 +21,8 @@ pub struct DeadLetters {
     pub source: TopicPartition,
     /// Distinguishes their topic from a later one of the same name.
     pub source_id: TopicId,
+    /// The partition's leader epoch. A record of a later epoch has reused the offset of a lost one.
+    pub leader_epoch: LeaderEpoch,
     /// The failed records, ascending.
     pub ranges: Vec<PendingRange>,
     /// The largest batch that the topic accepts.
@@ -76,7 +78,7 @@ impl DeadLetters {
             Some(Cause::Rejected) => "Offset rejected by client.",
             _ => "Offset delivery count exceeded the threshold.",
         };
-        let context: [(&str, &str); 7] = [
+        let context: [(&str, &str); 8] = [
             ("__dlq.errors.topic", &self.source.topic),
             ("__dlq.errors.partition", &self.source.partition.to_string()),
             ("__dlq.errors.offset", &offset.to_string()),
@@ -84,6 +86,7 @@ impl DeadLetters {
             ("__dlq.errors.delivery.count", &range.deliveries.to_string()),
             ("__dlq.errors.message", message),
             ("__dlq.errors.topic.id", &self.source_id.to_string()),
+            ("__dlq.errors.leader.epoch", &self.leader_epoch.0.to_string()),
         ];
         let copied = original.into_iter().flat_map(Record::headers);
         let headers: Vec<_> = copied

@@ -155,6 +155,8 @@ pub(super) struct Run {
     pub(super) offsets: Range<Offset>,
     pub(super) deliveries: i16,
     pub(super) state: State,
+    /// Until then, a member that closes its session does not use up the last attempt.
+    pub(super) spared_until: Option<Duration>,
 }
 
 impl Run {
@@ -210,6 +212,7 @@ impl SharePartition {
             offsets: it.offsets.clone(),
             deliveries: it.deliveries,
             state: it.archiving.map_or(State::Available, State::Archiving),
+            spared_until: None,
         });
         Self { runs: runs.collect(), policy, outcomes: Outcomes::default() }
     }
@@ -290,12 +293,35 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Releases the locks of a member whose session ended.
+    /// Releases the locks of a member whose connection was lost.
     pub fn release_member(&mut self, member: &str) {
         let policy = self.policy;
         self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
             if run.is_locked_by(member) {
                 outcomes.released += run.len();
+                run.release(&policy, outcomes);
+            }
+        });
+    }
+
+    /// Releases the locks of a member that closed its session.
+    ///
+    /// A closing client drops what its last fetch returned, so members that stop together would use up all attempts of a
+    /// record that none of them processed. The last attempt is therefore not counted, but only for one lock duration: a
+    /// record that makes its workers exit must still fail.
+    pub fn close_member(&mut self, member: &str, now: Duration) {
+        let policy = self.policy;
+        self.update(&[(ALL_OFFSETS, ())], |run, (), outcomes| {
+            if !run.is_locked_by(member) {
+                return;
+            }
+            outcomes.released += run.len();
+            if i32::from(run.deliveries) >= policy.delivery_limit
+                && now < *run.spared_until.get_or_insert(now + policy.lock_duration)
+            {
+                run.deliveries -= 1;
+                run.state = State::Available;
+            } else {
                 run.release(&policy, outcomes);
             }
         });
@@ -401,8 +427,13 @@ impl SharePartition {
                 match updated.last_mut() {
                     _ if part.state == State::Complete => {}
                     Some(last)
-                        if (last.offsets.end, last.deliveries, &last.state)
-                            == (part.offsets.start, part.deliveries, &part.state) =>
+                        if (last.offsets.end, last.deliveries, &last.state, last.spared_until)
+                            == (
+                                part.offsets.start,
+                                part.deliveries,
+                                &part.state,
+                                part.spared_until,
+                            ) =>
                     {
                         last.offsets.end = part.offsets.end;
                     }

@@ -85,6 +85,12 @@ impl Snapshot {
         self.0.iter().any(|it| it.archiving.is_some())
     }
 
+    /// The number of records that wait for the dead-letter topic.
+    pub fn pending_dead_letters(&self) -> u64 {
+        let archiving = self.0.iter().filter(|it| it.archiving.is_some());
+        archiving.map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum()
+    }
+
     /// Restarts delivery at `offset`. Earlier records that wait for the dead-letter topic keep waiting.
     #[must_use]
     pub fn reset_to(mut self, offset: Offset) -> Self {

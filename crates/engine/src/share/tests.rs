@@ -99,6 +99,18 @@ fn a_last_attempt_is_delivered_alone() {
 }
 
 #[test]
+fn closing_members_do_not_use_up_the_last_attempt_for_one_lock_duration() {
+    let (p, log) = (&mut fresh(), &log(&[0]));
+    for count in [1, 2, 3, 3, 3] {
+        assert_eq!(fetch(p, log, demand("a", 1, true), 0), [(0, 0, count)]);
+        p.close_member("a", Duration::ZERO);
+    }
+    assert_eq!(fetch(p, log, demand("a", 1, true), 0), [(0, 0, 3)]);
+    p.close_member("a", p.policy.lock_duration);
+    assert_eq!(p.snapshot().pending_dead_letters(), 1);
+}
+
+#[test]
 fn malformed_acknowledgements_and_snapshots_are_rejected() {
     let cases: [&[(i64, i64, &[i8])]; 7] = [
         &[(-1, 0, &[1])],
@@ -126,6 +138,7 @@ fn dead_letters_fit_the_topic_and_omit_only_missing_or_oversized_content() {
             group: "g".into(),
             source: TopicPartition::new("jobs", 0),
             source_id: wire::Uuid([7; 16]),
+            leader_epoch: crate::LeaderEpoch(0),
             ranges: vec![PendingRange {
                 offsets: next..91,
                 deliveries: 1,

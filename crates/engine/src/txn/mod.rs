@@ -102,6 +102,11 @@ impl Transactions {
         }
     }
 
+    /// Changes how long an unused transactional id is kept.
+    pub fn set_expiration_ms(&mut self, expiration_ms: i64) {
+        self.config.expiration_ms = expiration_ms;
+    }
+
     /// Replays a record.
     ///
     /// # Errors

@@ -51,7 +51,19 @@ pub struct Payload {
 /// # Errors
 /// At the first malformed record, or if the payload does not hold exactly the records that the header counts.
 pub fn scan(batch: &Batch<'_>, mut each: impl FnMut(&Outline)) -> Result<Payload, ScanError> {
-    scan_batch(batch, false, &mut |outline, _| each(outline))
+    scan_batch(batch, false, BATCH_LEN_MAX, &mut |outline, _| each(outline))
+}
+
+/// As [`scan`], but decompresses at most about `bytes_max`.
+///
+/// # Errors
+/// As [`scan`], and [`CompressError::TooLarge`] at the first record that ends beyond `bytes_max`.
+pub fn scan_within(
+    batch: &Batch<'_>,
+    bytes_max: usize,
+    mut each: impl FnMut(&Outline),
+) -> Result<Payload, ScanError> {
+    scan_batch(batch, false, bytes_max.min(BATCH_LEN_MAX), &mut |outline, _| each(outline))
 }
 
 /// As [`scan`], with each record's key.
@@ -62,7 +74,9 @@ pub fn scan_keys(
     batch: &Batch<'_>,
     mut each: impl FnMut(&Outline, Option<&[u8]>),
 ) -> Result<Payload, ScanError> {
-    scan_batch(batch, true, &mut |outline, key| each(outline, outline.key_len.map(|_| key)))
+    scan_batch(batch, true, BATCH_LEN_MAX, &mut |outline, key| {
+        each(outline, outline.key_len.map(|_| key));
+    })
 }
 
 /// As [`scan`], for a payload that is already decompressed.
@@ -84,14 +98,16 @@ type Visitor<'a> = dyn FnMut(&Outline, &[u8]) + 'a;
 fn scan_batch(
     batch: &Batch<'_>,
     loads_keys: bool,
+    bytes_max: usize,
     each: &mut Visitor<'_>,
 ) -> Result<Payload, ScanError> {
     let header = batch.header();
     if header.codec()? == Codec::None {
-        let len = Fields::new(batch.payload(), Codec::None).records(header, loads_keys, each)?;
+        let mut fields = Fields { bytes_max, ..Fields::new(batch.payload(), Codec::None) };
+        let len = fields.records(header, loads_keys, each)?;
         return Ok(Payload { len, is_concatenated: false });
     }
-    let mut fields = Fields::open(batch)?;
+    let mut fields = Fields { bytes_max, ..Fields::open(batch)? };
     let len = fields.records(header, loads_keys, each)?;
     Ok(Payload { len, is_concatenated: fields.input.get_ref().is_concatenated() })
 }
@@ -104,6 +120,7 @@ pub(super) struct Fields<R> {
     index: u32,
     position: usize,
     record_end: usize,
+    bytes_max: usize,
 }
 
 impl<'a> Fields<BufReader<Decoder<'a>>> {
@@ -118,7 +135,7 @@ impl<'a> Fields<BufReader<Decoder<'a>>> {
 
 impl<R: BufRead> Fields<R> {
     fn new(input: R, codec: Codec) -> Self {
-        Self { input, codec, index: 0, position: 0, record_end: 0 }
+        Self { input, codec, index: 0, position: 0, record_end: 0, bytes_max: BATCH_LEN_MAX }
     }
 
     /// Reads all records; returns the length of the stream.
@@ -161,8 +178,8 @@ impl<R: BufRead> Fields<R> {
     pub(super) fn begin_record(&mut self, header: &Header) -> Result<(usize, i64), ScanError> {
         self.record_end = BATCH_LEN_MAX;
         let size = self.length()?;
-        if size > self.remaining() {
-            return Err(CompressError::TooLarge { codec: self.codec, bound: BATCH_LEN_MAX }.into());
+        if size > self.bytes_max.saturating_sub(self.position) {
+            return Err(CompressError::TooLarge { codec: self.codec, bound: self.bytes_max }.into());
         }
         self.record_end = self.position + size;
         let _attributes = self.byte()?;

@@ -22,7 +22,7 @@ pub const POOL_QUEUE_MAX: usize = 16 * 1024;
 /// end when their main future does.
 pub struct RealTasks {
     cores: usize,
-    pools: [Workers; 6],
+    pools: [Workers; 7],
 }
 
 impl RealTasks {
@@ -37,6 +37,7 @@ impl RealTasks {
             Workers::new("clean", POOL_THREADS_MAX, platform::lower_thread_priority),
             Workers::new("write", threads, || {}),
             Workers::new("schemas", threads, || {}),
+            Workers::new("codecs", threads, || {}),
         ];
         Self { cores: cores.max(1), pools }
     }
@@ -74,6 +75,7 @@ impl Tasks for RealTasks {
             Pool::Clean => &self.pools[3],
             Pool::Write => &self.pools[4],
             Pool::Schemas => &self.pools[5],
+            Pool::Codecs => &self.pools[6],
         };
         workers.run(work);
     }

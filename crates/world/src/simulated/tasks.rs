@@ -19,7 +19,7 @@ use super::random::Random;
 pub struct PoolLatency {
     /// Of [`Pool::Flush`].
     pub flush: Range<Duration>,
-    /// Of [`Pool::Read`], [`Pool::Write`] and [`Pool::Schemas`].
+    /// Of [`Pool::Read`], [`Pool::Write`], [`Pool::Schemas`] and [`Pool::Codecs`].
     pub read: Range<Duration>,
     /// Of [`Pool::Files`] and [`Pool::Clean`].
     pub files: Range<Duration>,
@@ -72,7 +72,7 @@ impl Tasks for SimulatedTasks {
             let latency = locked(&self.latency);
             let range = match pool {
                 Pool::Flush => &latency.flush,
-                Pool::Read | Pool::Write | Pool::Schemas => &latency.read,
+                Pool::Read | Pool::Write | Pool::Schemas | Pool::Codecs => &latency.read,
                 Pool::Files | Pool::Clean => &latency.files,
             };
             locked(&self.random).duration(range)

@@ -183,6 +183,12 @@ impl Group {
             _ => return Err(GroupError::InconsistentGroupProtocol),
         };
         let is_new = request.member_id.is_empty();
+        let policy = step.cluster.settings().groups.migration_policy;
+        // Existing members can still rejoin, and a static one can restart (KAFKA-20640).
+        let is_known = group.static_member(request.instance_id.as_deref()).is_some();
+        if is_new && !is_known && !policy.upgrade && !policy.downgrade {
+            return Err(GroupError::InconsistentGroupProtocol);
+        }
         let id = if is_new { request.new_member_id() } else { Arc::clone(&request.member_id) };
         if is_new && request.require_member_id && request.instance_id.is_none() {
             if self.pending.len() >= step.config.max_pending_members {

@@ -33,6 +33,8 @@ pub(super) struct ShareGroups {
     /// No session expires before this time.
     pub(super) deadline: Option<Duration>,
     pub(super) bytes: usize,
+    /// The pending dead letters that deletions have discarded, by group.
+    discarded: Vec<(Arc<str>, u64)>,
 }
 
 impl ShareGroups {
@@ -100,6 +102,7 @@ pub struct ShareStep<'a> {
     pub may_grow: bool,
     records: &'a mut Vec<GroupRecord>,
     deadline: &'a mut Option<Duration>,
+    discarded: &'a mut u64,
 }
 
 impl ShareStep<'_> {
@@ -130,7 +133,12 @@ impl ShareStep<'_> {
                 "the change exceeds max.message.bytes of __consumer_offsets",
             ));
         }
-        records.into_iter().for_each(|record| self.group.apply(record));
+        for record in records {
+            if let ShareRecord::Partition(key, None) = record {
+                *self.discarded += self.group.pending_dead_letters(key);
+            }
+            self.group.apply(record);
+        }
         Ok(())
     }
 
@@ -173,6 +181,11 @@ impl Groups {
             archiving.map(|(key, _)| (Arc::clone(id), *key))
         });
         all.collect()
+    }
+
+    /// The pending dead letters that deletions have discarded since the last call, by group.
+    pub fn take_discarded_dead_letters(&mut self) -> Vec<(Arc<str>, u64)> {
+        std::mem::take(&mut self.share.discarded)
     }
 
     /// Handles a deletion or a reset if it names a share group.
@@ -253,9 +266,11 @@ impl Groups {
         operation: impl FnOnce(&mut ShareStep<'_>) -> T,
     ) -> T {
         let (cluster, config, mut deadline) = (&*self.cluster, &self.config, self.share.deadline);
+        let mut discarded = 0;
         let result = self.share.with(id, |group| {
             let deadline = &mut deadline;
             operation(&mut ShareStep {
+                discarded: &mut discarded,
                 id,
                 group,
                 cluster,
@@ -267,6 +282,7 @@ impl Groups {
             })
         });
         self.share.deadline = deadline;
+        self.share.discarded.extend((discarded > 0).then(|| (Arc::clone(id), discarded)));
         result
     }
 

@@ -34,6 +34,11 @@ impl ShareGroup {
         })
     }
 
+    /// The number of a partition's records that wait for the dead-letter topic.
+    pub fn pending_dead_letters(&self, key: PartitionKey) -> u64 {
+        self.partitions.get(&key).map_or(0, |it| it.snapshot.pending_dead_letters())
+    }
+
     /// The snapshot, without offsets that the log has lost. `None` if the group does not use the topic.
     fn snapshot(&self, key: PartitionKey, image: &Image) -> Option<Snapshot> {
         Some(match self.partitions.get(&key) {

@@ -7,6 +7,7 @@
 mod brokers;
 mod configs;
 mod maintenance;
+mod memory;
 mod partition;
 mod remote_storage;
 mod topics;
@@ -47,6 +48,7 @@ pub struct Image {
     life: Option<Life>,
     last_broker_epoch: i64,
     security: SecurityImage,
+    footprint: memory::Footprint,
 }
 
 impl Image {
@@ -62,6 +64,7 @@ impl Image {
     /// Applies one record. Total: a record about something that does not exist, or that exists already,
     /// changes nothing.
     pub fn apply(&mut self, record: &Record) {
+        self.footprint = self.footprint.plus(self.footprint_change(record));
         match record {
             Record::Cluster { cluster_id } => self.cluster_id = Some(cluster_id.clone()),
             Record::Feature { name, level: 0 } => {

@@ -49,7 +49,10 @@ impl Controller<'_> {
         for topic in image.topics() {
             let min_isr = self.min_isr(topic);
             records.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
-                let next = without(&image, partition, gone, min_isr);
+                let mut next = without(&image, partition, gone, min_isr);
+                if image.has_unclean_recovery() {
+                    next = awaiting_comparison(next, gone);
+                }
                 let partition = Partition {
                     leader_epoch: LeaderEpoch(skip(next.leader_epoch.0)),
                     partition_epoch: skip(next.partition_epoch),
@@ -75,6 +78,21 @@ fn without(image: &Image, partition: &Partition, gone: &[BrokerId], min_isr: usi
     next
 }
 
+/// The lost majority may have removed the survivors from the ISR, so none of them is known to be complete. An unclean recovery
+/// elects the best log, and records where it ends.
+fn awaiting_comparison(mut partition: Partition, gone: &[BrokerId]) -> Partition {
+    let mut members = [&partition.last_known_elr[..], &partition.elr, &partition.isr].concat();
+    members.retain(|id| !gone.contains(id));
+    if partition.replicas.len() == 1 || !partition.isr.iter().any(|id| members.contains(id)) {
+        return partition;
+    }
+    // The election waits for the last one.
+    members.sort_by_key(|id| partition.leader == Some(*id));
+    partition.last_known_elr = members;
+    (partition.leader, partition.isr, partition.elr) = (None, Vec::new(), Vec::new());
+    partition
+}
+
 pub(super) fn skip(epoch: i32) -> i32 {
     epoch.checked_add(EPOCHS_SKIPPED).expect("epochs outlast the recoveries")
 }
@@ -93,20 +111,23 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_left_with_the_records_leads() {
-        for (before, gone, after) in [
-            ("2/1,2,3/1,2,3", &[2, 3][..], "1/1,2,3/1"),
-            ("2/1,2,3/2,1", &[2, 3], "1/1,2,3/1"),
-            ("3/2,3,4/2,3,4", &[2, 3], "4/2,3,4/4"),
+    fn the_remaining_members_wait_for_a_comparison_of_their_logs() {
+        for (before, gone, after, candidates) in [
+            ("2/1,2,3/1,2,3", &[2, 3][..], "-/1,2,3/", &[1][..]),
+            ("2/1,2,3/2,1", &[2, 3], "-/1,2,3/", &[1]),
+            ("3/2,3,4/2,3,4", &[2, 3], "-/2,3,4/", &[4]),
             // Nobody else has them: the disks may be found.
-            ("2/2,3/2,3", &[2, 3], "-/2,3/3/2"),
-            ("2/1,2,3/2,3", &[2, 3], "-/1,2,3/3/2"),
-            ("4/1,4/1,4", &[2, 3], "4/1,4/1,4"),
+            ("2/2,3/2,3", &[2, 3], "-/2,3/3/2", &[]),
+            ("2/1,2,3/2,3", &[2, 3], "-/1,2,3/3/2", &[]),
+            ("1/1,4/1,4", &[2, 3], "-/1,4/", &[4, 1]),
+            ("4/4/4", &[2, 3], "4/4/4", &[]),
         ] {
             let mut cluster = Cluster::of(4).with("min.insync.replicas", "2");
             cluster.place(before);
             recover(&mut cluster, gone);
             assert_eq!(cluster.shape(), after, "{before} without {gone:?}");
+            let topic = cluster.image.topics().next().unwrap();
+            assert!(topic.partitions[0].last_known_elr.iter().map(|it| &it.0).eq(candidates));
             assert!(cluster.image.live_brokers().all(|(id, _)| !gone.contains(&id.0)));
         }
     }
@@ -128,10 +149,7 @@ mod tests {
         }) {
             assert!(new.leader_epoch.0 > old.leader_epoch.0 + 1_000_000);
             assert!(new.partition_epoch > old.partition_epoch + 1_000_000);
-            assert_eq!(
-                (&new.leader, &new.replicas, &new.isr),
-                (&old.leader, &old.replicas, &old.isr)
-            );
+            assert_eq!(new.replicas, old.replicas);
         }
         assert!(after.next_producer_id() > before.next_producer_id() + 1_000_000_000);
         assert!(after.lease().is_none());

@@ -35,6 +35,8 @@ impl AlterPartition {
     /// The partition epoch that a replica names whose damaged log cannot even be opened. Other damaged ones can still
     /// be read for the most part; a controller of an older version takes this one for such a log.
     pub const UNREADABLE: i32 = -1;
+    /// The partition epoch that a starting replica names if its log ends below its own high watermark.
+    pub const SHORTENED: i32 = -2;
 }
 
 /// Why the in-sync replicas stay as they are, or why the asker does not lead them any more.
@@ -179,6 +181,16 @@ impl Controller<'_> {
         }
         let change = Change::of(self.image, partition, self.min_isr(topic));
         let has_nothing = asked.partition_epoch == AlterPartition::UNREADABLE;
+        let is_last =
+            partition.leader.is_none() && partition.isr == [id] && partition.elr.is_empty();
+        if is_last
+            && asked.partition_epoch == AlterPartition::SHORTENED
+            && self.image.has_unclean_recovery()
+        {
+            // An unclean recovery looks for a better log, and records what is lost.
+            let next = change.restarts_unverified(id, true, false).decide();
+            return Ok(next.unwrap_or_else(|| renewed(partition)));
+        }
         if partition.leader != Some(id) || has_nothing {
             let next = change.loses(id, has_nothing).decide();
             return Ok(next.unwrap_or_else(|| renewed(partition)));

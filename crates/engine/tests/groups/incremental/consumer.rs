@@ -241,16 +241,19 @@ fn full_memory_refuses_new_groups_and_then_new_offsets_but_nothing_that_exists()
     c.beat(&mut a).unwrap();
     c.groups.set_retained_memory(usage(99));
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
+    c.groups.end_transaction(1, false);
+    c.groups.committed();
     let retained = c.groups.retained_bytes();
     c.restart();
     assert_eq!(c.groups.retained_bytes(), retained);
 
-    c.groups.set_retained_memory(usage(200));
+    c.groups.set_retained_memory(usage(120));
     assert_eq!(c.commit("a", a.member_epoch, 1), Some(CoordinatorNotAvailable));
     assert_eq!(c.commit("a", a.member_epoch, 0), None);
     assert_eq!(c.beat(&mut member("b")), Ok(vec![]));
     c.wait(3600);
     assert_eq!(c.ask(Request::DeleteGroup("g".into())), Reply::DeleteGroup(Ok(())));
+    c.groups.end_transaction(1, false);
     assert_eq!(c.groups.retained_bytes(), 0);
 }
 
@@ -262,4 +265,53 @@ fn a_partition_is_described_with_its_owner_until_it_is_revoked() {
         let member = c.groups.describe_consumer_group("g").unwrap().members.remove(0);
         assert_eq!(member.assignment.topic_partitions[0].partitions, owned);
     }
+}
+
+#[test]
+fn a_truncation_removes_the_members_once_and_lowers_their_offsets() {
+    let (mut c, mut a) = (Coordinator::new(""), member("a"));
+    c.beat(&mut a).unwrap();
+    assert_eq!(c.commit("a", a.member_epoch, 0), None);
+    let mut partition = c.image.partition("t", 0).unwrap().clone();
+    partition.leader_epoch = LeaderEpoch(1);
+    partition.truncations =
+        vec![engine::metadata::LogTruncation { leader_epoch: LeaderEpoch(1), end_offset: 3 }];
+    c.apply(&Record::Partition { topic_id: topic_id("t"), index: 0, partition });
+    // The members are also removed by a coordinator that took over meanwhile.
+    c.restart();
+    assert_eq!(c.beat(&mut a), Err(UnknownMemberId));
+    let mut a = member("a");
+    c.beat(&mut a).unwrap();
+    c.restart();
+    assert_eq!(c.beat(&mut a), Ok(vec![0, 1, 2, 3]));
+    assert_eq!(c.groups.progress()[0].positions[0].offset, 3);
+}
+
+#[test]
+fn offsets_of_open_transactions_count_against_the_budget() {
+    let mut c = Coordinator::new("");
+    assert_eq!(c.commit("", -1, 0), None);
+    c.groups.end_transaction(1, false);
+    let (before, partition) = (c.groups.retained_bytes(), TopicPartition::new("t", 0));
+    let offset = OffsetToCommit {
+        partition,
+        topic_id: topic_id("t"),
+        offset: 8,
+        leader_epoch: -1,
+        metadata: "".into(),
+    };
+    let request = CommitRequest {
+        group: "g".into(),
+        member: sender("", -1),
+        retention_ms: None,
+        offsets: vec![offset],
+    };
+    let mut commit = |producer, used| {
+        c.groups.set_retained_memory(RetainedMemory { used, limit: 100 });
+        !c.groups.commit_in_transaction(Token(0), producer, &request, c.now).records.is_empty()
+    };
+    assert_eq!([commit(2, 124), commit(3, 125)], [true, false]);
+    assert!(c.groups.retained_bytes() > before);
+    c.groups.end_transaction(2, false);
+    assert_eq!(c.groups.retained_bytes(), before);
 }

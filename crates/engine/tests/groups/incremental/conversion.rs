@@ -10,8 +10,7 @@ fn encode(message: &impl Message) -> Bytes {
     [&[0, 1][..], &message.to_bytes(1).expect("it is small")].concat().into()
 }
 
-/// A cooperative classic member joins while it owns `owned`, and syncs. As the leader it assigns `lead` to itself.
-fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i32]) -> Vec<i32> {
+fn join_request(member: &MemberRef, owned: &[i32]) -> JoinRequest {
     let owned = embedded::consumer_protocol_subscription::TopicPartition {
         topic: "t".into(),
         partitions: owned.to_vec(),
@@ -22,7 +21,7 @@ fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i3
         owned_partitions: vec![owned],
         ..Default::default()
     };
-    let join = JoinRequest {
+    JoinRequest {
         group: "g".into(),
         member_id: member.member_id.clone(),
         instance_id: None,
@@ -36,7 +35,12 @@ fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i3
         supports_skip_assignment: true,
         fresh_id: 1,
         room_bytes: usize::MAX,
-    };
+    }
+}
+
+/// A cooperative classic member joins while it owns `owned`, and syncs. As the leader it assigns `lead` to itself.
+fn rejoin(c: &mut Coordinator, member: &mut MemberRef, owned: &[i32], lead: &[i32]) -> Vec<i32> {
+    let join = join_request(member, owned);
     let Reply::Join(joined) = c.ask(Request::Join(join)) else { unreachable!() };
     assert_eq!((joined.error, joined.leader.is_empty()), (None, lead.is_empty()));
     *member = sender(&joined.member_id, joined.generation);
@@ -118,6 +122,10 @@ fn without_online_migration_only_an_empty_group_converts() {
         assert_eq!(c.beat(&mut member("new")), Err(GroupError::GroupIdNotFound));
         c.wait(60);
         assert_eq!(c.beat(&mut member("new")), Ok(ALL.into()));
+        let Reply::Join(refused) = c.ask(Request::Join(join_request(&sender("", -1), &[]))) else {
+            unreachable!()
+        };
+        assert_eq!(refused.error, Some(GroupError::InconsistentGroupProtocol));
         c.wait(60);
         c.restart();
     }

@@ -1,0 +1,166 @@
+//! Estimates the memory of the metadata, so that the controller can refuse growth (ADR 0030).
+
+use super::{Image, Partition, Topic};
+use crate::metadata::internal::is_internal;
+use crate::metadata::record::{Record, Resource};
+use crate::security::SecurityRecord;
+
+/// An open log with its replication state and metrics.
+const REPLICA_BYTES: i64 = 8 << 10;
+/// These include the copies that a snapshot and a change of the image make.
+const TOPIC_BYTES: usize = 2048;
+const PARTITION_BYTES: usize = 512;
+const ENTRY_BYTES: usize = 1024;
+const COPIES_OF_TEXT: usize = 4;
+
+/// The estimated memory of an image, or a change of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Footprint {
+    /// Held by every node.
+    bytes: i64,
+    /// Divided among the brokers.
+    replicas: i64,
+}
+
+impl Footprint {
+    fn of(bytes: usize) -> Self {
+        Self { bytes: bytes as i64, replicas: 0 }
+    }
+
+    fn entry(texts: &[&str]) -> Self {
+        Self::of(ENTRY_BYTES + COPIES_OF_TEXT * texts.iter().map(|it| it.len()).sum::<usize>())
+    }
+
+    fn partition(partition: &Partition) -> Self {
+        Self { bytes: PARTITION_BYTES as i64, replicas: partition.replicas.len() as i64 }
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self { bytes: self.bytes + other.bytes, replicas: self.replicas + other.replicas }
+    }
+
+    fn times(self, factor: i64) -> Self {
+        Self { bytes: self.bytes * factor, replicas: self.replicas * factor }
+    }
+
+    /// The change when an entry of this size is set or removed.
+    fn toggled(self, was_present: bool, is_present: bool) -> Self {
+        self.times(i64::from(is_present) - i64::from(was_present))
+    }
+}
+
+impl Image {
+    /// Estimated memory that the metadata and an equal share of the replicas take on each broker.
+    pub fn memory_bytes(&self) -> u64 {
+        self.bytes_per_broker(self.footprint)
+    }
+
+    /// Whether a client's request may add these records. Whatever does not grow the metadata is always admitted, and so
+    /// is what the cluster needs to run: internal topics, reassignments and a restore. The settings of topics and brokers
+    /// may exceed the limit by a quarter, so that an administrator can still change them.
+    pub fn admits(&self, records: &[Record], limit: u64) -> bool {
+        let (mut growth, mut limit_with_reserve) = (Footprint::default(), true);
+        for record in records {
+            let change = match record {
+                Record::Life { .. } => return true,
+                Record::Topic { name, .. } if is_internal(name) => return true,
+                Record::Partition { topic_id, index, partition } => {
+                    let known = self.topic_by_id(*topic_id).and_then(|it| it.partition(*index));
+                    Footprint::partition(partition).toggled(false, known.is_none())
+                }
+                Record::Config { resource: Resource::Topic(name), key, value: Some(value) }
+                    if self.topic(name).is_none() =>
+                {
+                    Footprint::entry(&[name, key, value])
+                }
+                _ => self.footprint_change(record),
+            };
+            let is_administration = matches!(
+                record,
+                Record::Config {
+                    resource: Resource::Topic(_) | Resource::Broker(_) | Resource::AllBrokers,
+                    ..
+                }
+            );
+            limit_with_reserve &= is_administration || change.bytes <= 0;
+            growth = growth.plus(change);
+        }
+        let limit = limit.saturating_add(if limit_with_reserve { limit / 4 } else { 0 });
+        growth.bytes <= 0 || self.bytes_per_broker(self.footprint.plus(growth)) <= limit
+    }
+
+    fn bytes_per_broker(&self, footprint: Footprint) -> u64 {
+        let brokers = self.brokers.values().filter(|it| !it.is_controller_only).count().max(1);
+        (footprint.bytes + footprint.replicas * REPLICA_BYTES / brokers as i64).unsigned_abs()
+    }
+
+    /// What applying a record adds to the estimate.
+    pub(super) fn footprint_change(&self, record: &Record) -> Footprint {
+        let change = match record {
+            Record::Topic { id, name } => {
+                let is_new = self.topic_by_id(*id).is_none() && self.topic(name).is_none();
+                is_new.then_some(Footprint::of(TOPIC_BYTES))
+            }
+            Record::RemoveTopic { id } => {
+                self.topic_by_id(*id).map(|it| self.topic_footprint(it).times(-1))
+            }
+            Record::Partition { topic_id, index, partition } => {
+                let topic = self.topic_by_id(*topic_id);
+                let topic = topic
+                    .filter(|it| (0..=it.partitions.len() as i64).contains(&i64::from(*index)));
+                topic.map(|it| {
+                    let before = it.partition(*index).map(Footprint::partition);
+                    Footprint::partition(partition).plus(before.unwrap_or_default().times(-1))
+                })
+            }
+            Record::Config { resource: Resource::Topic(name), .. }
+                if self.topic(name).is_none() =>
+            {
+                None
+            }
+            Record::Config { resource, key, value } => {
+                let name = resource.name();
+                let size = |value: Option<&str>| {
+                    value.map(|value| Footprint::entry(&[&name, key, value])).unwrap_or_default()
+                };
+                let before = self.configs.get(resource).and_then(|it| it.get(&**key));
+                Some(size(value.as_deref()).plus(size(before.map(String::as_str)).times(-1)))
+            }
+            Record::Security(record) => Some(self.security_change(record)),
+            _ => None,
+        };
+        change.unwrap_or_default()
+    }
+
+    fn topic_footprint(&self, topic: &Topic) -> Footprint {
+        let config = self.config(&Resource::Topic(topic.name.clone()));
+        let settings =
+            config.iter().map(|(key, value)| Footprint::entry(&[&topic.name, key, value]));
+        let partitions = topic.partitions.iter().map(Footprint::partition);
+        settings.chain(partitions).fold(Footprint::of(TOPIC_BYTES), Footprint::plus)
+    }
+
+    fn security_change(&self, record: &SecurityRecord) -> Footprint {
+        let security = &self.security;
+        match record {
+            // An ACL has entries in three nested maps.
+            SecurityRecord::Acl(acl, is_present) => {
+                Footprint::entry(&[&acl.resource_name, &acl.principal, &acl.host])
+                    .plus(Footprint::of(ENTRY_BYTES))
+                    .toggled(security.acls.contains(acl), *is_present)
+            }
+            SecurityRecord::Credential(key, credential) => {
+                let size = |it: Option<&std::sync::Arc<crate::security::Credential>>| {
+                    let salt = it.map(|it| Footprint::of(COPIES_OF_TEXT * it.salt.len()));
+                    salt.map(|it| it.plus(Footprint::entry(&[&key.0]))).unwrap_or_default()
+                };
+                size(credential.as_ref()).plus(size(security.credentials.get(key)).times(-1))
+            }
+            SecurityRecord::Quota(entity, kind, rate) => {
+                let names: Vec<&str> = entity.components().filter_map(|(_, name)| name).collect();
+                Footprint::entry(&names)
+                    .toggled(security.quotas.get(entity, *kind).is_some(), rate.is_some())
+            }
+        }
+    }
+}
