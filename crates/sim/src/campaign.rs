@@ -118,6 +118,13 @@ impl Totals {
         }
     }
 
+    /// Expects the faults of a script instead of those of a schedule.
+    pub fn expect_only(&mut self, faults: &[&str]) {
+        let count =
+            |name: &&str| ((*name).to_owned(), self.faults.get(*name).copied().unwrap_or(0));
+        self.faults = faults.iter().map(count).collect();
+    }
+
     /// Why the campaign proves nothing, or what it disproved; empty if all is well.
     pub fn failures(&self) -> Vec<String> {
         let never = |counts: &BTreeMap<String, u64>, what: &str| -> Vec<String> {

@@ -52,6 +52,8 @@ pub enum Event {
     Job(Job, JobEvent),
     /// An event of the transaction workload.
     Transaction(TxnEvent),
+    /// An event of the recovery workload.
+    Recovery(crate::checks::recovery::RecoveryEvent),
     /// Clients are going to write here, whether or not they are ever able to.
     Wanted {
         /// Where.

@@ -54,6 +54,7 @@ impl<'a> Positions<'a> {
                 | Event::Lossy { .. }
                 | Event::Stored { .. }
                 | Event::PowerLost { .. }
+                | Event::Recovery(_)
                 | Event::Transaction(_)
                 | Event::Holds(_)
                 | Event::GroupsEnd(_)

@@ -28,6 +28,8 @@ const NO_PANIC: &str = "no_panic";
 
 /// How long reading everything at the end may take.
 const COLLECT: Duration = Duration::from_secs(240);
+/// How long a scripted run may take.
+const SCRIPT: Duration = Duration::from_secs(1200);
 
 /// A history that clients share.
 pub type SharedHistory = Rc<RefCell<History>>;
@@ -42,6 +44,20 @@ pub trait System {
     /// Whether the run continues for minutes after the clients, to test the bucket's garbage collection.
     fn tests_collection(&self) -> bool {
         true
+    }
+
+    /// The names of the faults that [`Self::script`] injects.
+    fn scripted_faults(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// A run with its own clients and faults, which replaces the schedule once the hosts have started.
+    fn script(
+        &self,
+        _simulation: &Simulation,
+        _history: &SharedHistory,
+    ) -> Option<LocalFuture<Struck>> {
+        None
     }
 
     /// Adds the hosts of the system itself, which faults strike. Nothing runs yet.
@@ -103,12 +119,17 @@ pub struct Outcome {
     pub evaluated: BTreeMap<&'static str, u64>,
     /// Which property is broken, and how.
     pub broken: Vec<(&'static str, String)>,
+    /// Whether a script chose the faults.
+    pub is_scripted: bool,
 }
 
 impl Outcome {
     /// Whether the run had enough in it to say anything: 10 seconds, 200 acknowledged records, 3
     /// faults with a recovery among them.
     pub fn counts(&self) -> bool {
+        if self.is_scripted {
+            return !self.faults.is_empty();
+        }
         let struck = |is_one: fn(FaultKind) -> bool| -> u64 {
             let kinds = FaultKind::ALL.into_iter().filter(|kind| is_one(*kind));
             kinds.filter_map(|kind| self.faults.get(kind.name())).sum()
@@ -134,6 +155,7 @@ pub fn run(system: &impl System, seed: u64, trace_lines_max: usize, panics: &Pan
         faults,
         evaluated: BTreeMap::new(),
         broken: Vec::new(),
+        is_scripted: !system.scripted_faults().is_empty(),
     };
     for check in system.checks() {
         let verdict = (check.judge)(&history.borrow());
@@ -159,6 +181,10 @@ async fn weather(
     let schedule = Schedule::draw(&mut simulation.random("faults"), hosts.len());
     for host in &hosts {
         system.start(simulation, *host);
+    }
+    if let Some(script) = system.script(simulation, history) {
+        let struck = simulation.within(SCRIPT, script).await;
+        return (simulation.elapsed(), struck.clone().unwrap_or_default(), struck.is_some());
     }
     system.start_clients(simulation, history);
     let mut power_losses = 0;

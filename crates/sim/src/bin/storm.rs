@@ -92,6 +92,9 @@ fn main() -> ExitCode {
         tracing_subscriber::fmt().with_env_filter(levels).without_time().init();
     }
     let outcome = match args.seed {
+        _ if args.workload == Workload::Recovery && args.brokers != 3 => {
+            Err(anyhow::anyhow!("the recovery workload needs --brokers 3"))
+        }
         Some(seed) => one(seed, &args),
         None => many(&args),
     };
@@ -202,6 +205,9 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
     let mut totals = Totals::with_checks(trials, args.brokers, args.system().checks());
     if args.bucket && args.workload == Workload::Records {
         totals.expect_mishaps();
+    }
+    if let faults @ [_, ..] = args.system().scripted_faults() {
+        totals.expect_only(faults);
     }
     let (counted, uncounted) = totals.trials;
     println!("runs: {counted} count, {uncounted} do not; {} acknowledged records", totals.acked);

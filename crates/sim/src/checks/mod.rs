@@ -20,6 +20,7 @@ pub mod queues;
 mod reads_agree;
 mod reads_intact;
 mod recovers;
+pub mod recovery;
 mod replicas_agree;
 pub mod transactions;
 mod watermark_monotonic;

@@ -39,6 +39,7 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::Stored { .. }
             | Event::PowerLost { .. }
             | Event::Wanted { .. }
+            | Event::Recovery(_)
             | Event::Transaction(_)
             | Event::Holds(_)
             | Event::GroupsEnd(_)

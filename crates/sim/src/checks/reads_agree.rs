@@ -43,6 +43,7 @@ pub(super) fn judge(history: &History) -> Verdict {
             | Event::Lossy { .. }
             | Event::Stored { .. }
             | Event::PowerLost { .. }
+            | Event::Recovery(_)
             | Event::Transaction(_)
             | Event::Holds(_)
             | Event::GroupsEnd(_)

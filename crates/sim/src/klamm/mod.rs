@@ -8,6 +8,7 @@
 //! | `transactions` | replaces these three in a run with transactions |
 //! | `rebalance` | replaces them in a run with consumer and streams groups |
 //! | `queues` | replaces them in a run with a share group |
+//! | `recovery` | replaces them, and the schedule of faults, in a run that loses records |
 //! | `moves` | moves replicas and leaders about, where there are several brokers |
 //! | `upkeep` | takes votes, drains, leases, asks for equal shares, lets a broker come and go: what people do |
 //! | `bucket` | at the end, looks for what is in the bucket and should not be, and for what is not and should |
@@ -32,7 +33,7 @@ use world::clock::LocalFuture;
 use world::simulated::{HostId, Random, Simulation};
 
 use crate::checks::{self, Check};
-use crate::faults::Fault;
+use crate::faults::{Fault, Struck};
 use crate::history::{CommitId, Event, Partition, RecordId};
 use crate::storm::{SharedHistory, System};
 
@@ -43,6 +44,7 @@ mod produce;
 mod queues;
 mod read;
 mod rebalance;
+mod recovery;
 mod replicas;
 mod transactions;
 mod upkeep;
@@ -76,6 +78,8 @@ pub enum Workload {
     Groups,
     /// Workers of a share group.
     Queues,
+    /// Groups that keep running through power losses, unclean elections, repairs and restores. Needs three brokers.
+    Recovery,
 }
 
 /// A run with real brokers. Make one for each run.
@@ -92,6 +96,8 @@ pub struct Klamm {
     rotten: Rc<RefCell<BTreeSet<HostId>>>,
     /// Whether the one that comes and goes is there, or on its way.
     joins: Rc<Cell<bool>>,
+    /// Whether brokers restore the cluster from the bucket.
+    restores: Rc<Cell<bool>>,
     workload: Workload,
 }
 
@@ -105,6 +111,7 @@ impl Klamm {
             failing: Rc::default(),
             rotten: Rc::default(),
             joins: Rc::default(),
+            restores: Rc::default(),
             workload: Workload::Records,
         }
     }
@@ -130,7 +137,21 @@ impl System for Klamm {
             Workload::Transactions => &checks::transactions::ALL,
             Workload::Groups => &checks::groups::ALL,
             Workload::Queues => &checks::queues::ALL,
+            Workload::Recovery => &checks::recovery::ALL,
         }
+    }
+
+    fn scripted_faults(&self) -> &'static [&'static str] {
+        if self.workload == Workload::Recovery { &recovery::FAULTS } else { &[] }
+    }
+
+    fn script(
+        &self,
+        simulation: &Simulation,
+        history: &SharedHistory,
+    ) -> Option<LocalFuture<Struck>> {
+        let run = || recovery::run(self.clone(), simulation.clone(), Rc::clone(history));
+        (self.workload == Workload::Recovery).then(|| Box::pin(run()) as LocalFuture<Struck>)
     }
 
     fn tests_collection(&self) -> bool {
@@ -164,8 +185,11 @@ impl System for Klamm {
             Workload::Transactions => transactions::SETTINGS,
             Workload::Groups => rebalance::SETTINGS,
             Workload::Queues => queues::SETTINGS,
+            Workload::Recovery => recovery::SETTINGS,
         };
-        let settings = settings(simulation.seed(), voters, (self.id(host), host), more);
+        let restore = self.restores.get().then_some(("klamm.tier.restore", "true"));
+        let more: Vec<_> = more.iter().copied().chain(restore).collect();
+        let settings = settings(simulation.seed(), voters, (self.id(host), host), &more);
         let (storm, failing) = (simulation.clone(), Rc::clone(&self.failing));
         simulation.start(host, move |world| {
             Box::pin(async move {
@@ -267,6 +291,7 @@ impl System for Klamm {
             Workload::Transactions => return transactions::start(simulation, &stage),
             Workload::Groups => return rebalance::start(simulation, &stage),
             Workload::Queues => return queues::start(simulation, &stage),
+            Workload::Recovery => unreachable!("its script starts the clients"),
         }
         for partition in TOPICS.into_iter().flat_map(|(topic, _)| partitions(topic)) {
             stage.record(Event::Wanted { partition });

@@ -36,6 +36,11 @@ fn the_queue_workload_is_deterministic_and_keeps_its_properties() {
     check(Workload::Queues);
 }
 
+#[test]
+fn the_recovery_workload_is_deterministic_and_keeps_its_properties() {
+    check(Workload::Recovery);
+}
+
 fn check(workload: Workload) {
     let panics = Panics::listen();
     let run =

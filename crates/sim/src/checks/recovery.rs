@@ -1,0 +1,99 @@
+//! The events and properties of the recovery workload, in which logs lose records.
+
+use std::collections::BTreeSet;
+
+use super::{Check, Verdict};
+use crate::history::{Event, History, RecordId};
+
+/// The consumers that must read every record that the logs keep.
+pub const READERS: [&str; 3] = ["classic group", "share group", "consumer without a group"];
+
+/// What happened around a loss of records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecoveryEvent {
+    /// A partition had no complete replica, and got a leader.
+    Elected {
+        /// The records on the disks that took part.
+        available: BTreeSet<RecordId>,
+        /// The records of its log afterwards.
+        kept: BTreeSet<RecordId>,
+    },
+    /// One of [`READERS`] received a record.
+    Read(&'static str, RecordId),
+    /// The records of all logs at the end.
+    Kept(BTreeSet<RecordId>),
+    /// A job was written just after all waiting workers had disconnected.
+    Job {
+        /// Whether a new worker received it.
+        is_delivered: bool,
+    },
+}
+
+/// All properties of recoveries. The run also fails if a partition stays unavailable.
+pub const ALL: [Check; 3] = [
+    Check { name: "best_log_elected", judge: best_log_elected },
+    Check { name: "no_skipped_record", judge: no_skipped_record },
+    Check { name: "no_undelivered_job", judge: no_undelivered_job },
+];
+
+fn events(history: &History) -> impl Iterator<Item = &RecoveryEvent> {
+    history.events().filter_map(|(_, event)| match event {
+        Event::Recovery(event) => Some(event),
+        _ => None,
+    })
+}
+
+/// An election keeps every acknowledged record that an available replica has.
+fn best_log_elected(history: &History) -> Verdict {
+    let acked = history.events().filter_map(|(_, event)| match event {
+        Event::Acked { record, .. } => Some(*record),
+        _ => None,
+    });
+    let (acked, mut verdict) = (acked.collect(), Verdict::default());
+    for event in events(history) {
+        if let RecoveryEvent::Elected { available, kept } = event {
+            let lost = &(available & &acked) - kept;
+            verdict.judge(lost.is_empty(), || {
+                format!("{} records were lost without need, such as {:?}", lost.len(), lost.first())
+            });
+        }
+    }
+    verdict
+}
+
+/// Every reader receives every record that the logs keep, including those that reuse an offset.
+fn no_skipped_record(history: &History) -> Verdict {
+    let (mut read, mut verdict) = (BTreeSet::new(), Verdict::default());
+    for event in events(history) {
+        match event {
+            RecoveryEvent::Read(reader, record) => _ = read.insert((*reader, *record)),
+            RecoveryEvent::Kept(records) => {
+                for reader in READERS {
+                    let skipped: Vec<_> =
+                        records.iter().filter(|it| !read.contains(&(reader, **it))).collect();
+                    verdict.judge(skipped.is_empty(), || {
+                        format!(
+                            "the {reader} skipped {} records from {}",
+                            skipped.len(),
+                            skipped[0]
+                        )
+                    });
+                }
+            }
+            RecoveryEvent::Elected { .. } | RecoveryEvent::Job { .. } => {}
+        }
+    }
+    verdict
+}
+
+/// Workers that have gone use up no delivery attempts.
+fn no_undelivered_job(history: &History) -> Verdict {
+    let mut verdict = Verdict::default();
+    for event in events(history) {
+        if let RecoveryEvent::Job { is_delivered } = event {
+            verdict
+                .judge(*is_delivered, || "a job was discarded that no worker received".to_owned());
+        }
+    }
+    verdict
+}
