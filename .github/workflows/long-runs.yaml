@@ -20,11 +20,14 @@ jobs:
           - { name: groups, arguments: "" }
           - name: simulate
             arguments: --workload queues --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
+          - name: simulate
+            arguments: --workload recovery --brokers 3 --jobs 4 --seeds ${{ github.run_number }}0000..${{ github.run_number }}5000
           - { name: exactly-once, arguments: "" }
           - { name: schemas, arguments: "" }
           - name: nemesis
             arguments: --runs 5 --seed ${{ github.run_number }}0
           - { name: migration, arguments: "" }
+          - { name: limits, arguments: "" }
           - { name: mutants, arguments: "" }
           - { name: conformance, arguments: "" }
           - { name: seaweedfs, arguments: "" }

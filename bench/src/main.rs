@@ -17,6 +17,7 @@ mod connection;
 mod disks;
 mod floor;
 mod latency;
+mod limits;
 mod load;
 mod metrics;
 mod payload;
@@ -60,6 +61,8 @@ enum Command {
     Metrics(metrics::Args),
     /// Compare with Apache Kafka how fast a large consumer group admits one more member.
     Rebalance(rebalance::Args),
+    /// Fill each kind of state in 256 MiB, and measure latency beside batches that expand to gigabytes.
+    Limits(limits::Args),
     /// Compare the throughput and CPU cost of a share group with Apache Kafka.
     Queues(queues::Args),
     /// Measure schema validation against decoding in Java, and the memory of the registry.
@@ -81,6 +84,7 @@ fn main() -> Result<()> {
         Command::Tiers(args) => tiers::run(&args),
         Command::Compaction(args) => compaction::run(&args),
         Command::Rebalance(args) => rebalance::run(&args),
+        Command::Limits(args) => limits::run(&args),
         Command::Queues(args) => queues::run(&args),
         Command::Schemas(args) => schemas::run(&args),
         Command::Security(args) => security::run(&args),

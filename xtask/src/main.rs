@@ -79,6 +79,9 @@ enum Command {
     Conformance(Passed),
     /// Run tests of librdkafka by number; by default 0077, for compacted topics. Needs root.
     Librdkafka(Passed),
+    /// Fill each kind of state in 256 MiB, and measure latency beside batches that expand to
+    /// gigabytes. Requires root and an idle machine.
+    Limits(Passed),
     /// Measure the cost of `/metrics` with 10,000 partitions and 1,000 groups. Requires an idle
     /// machine.
     Metrics(Passed),
@@ -148,6 +151,7 @@ fn run(command: Command) -> anyhow::Result<()> {
             }
             programs::harm(root, "conformance", &passed)
         }
+        Command::Limits(passed) => programs::measure(root, "limits", &passed),
         Command::Metrics(passed) => programs::measure(root, "metrics", &passed),
         Command::Migration(passed) => programs::harm(root, "migration", &passed),
         Command::Mutants(args) => mutants::run(root, &args),

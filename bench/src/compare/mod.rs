@@ -6,7 +6,7 @@
 //! twentieth of the machine does not count (a tenth with three brokers each),
 //! and fewer than three pairs give no ratio.
 
-mod cgroup;
+pub(crate) mod cgroup;
 mod cluster;
 pub(crate) mod peer;
 mod topics;
