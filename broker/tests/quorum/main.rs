@@ -14,7 +14,6 @@ mod flushing;
 mod formation;
 mod groups;
 mod handovers;
-mod limits;
 mod nearest;
 mod recover;
 mod refusals;

@@ -6,6 +6,7 @@
 mod acls;
 mod audit;
 mod groups;
+mod limits;
 mod oauth;
 mod passwords;
 mod quotas;
