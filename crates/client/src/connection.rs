@@ -24,6 +24,9 @@ use world::World;
 
 use crate::error::Error;
 
+/// The name under which this client introduces itself (KIP-511).
+pub const SOFTWARE_NAME: &str = "klamm";
+
 /// Requests that may wait to be written; beyond it, askers wait.
 const QUEUE_MAX: usize = 64;
 /// The largest answer that is read: above Kafka's largest fetch (`fetch.max.bytes`, 55 MiB) with room
@@ -33,6 +36,8 @@ const ANSWER_BYTES_MAX: usize = 160 << 20;
 const READ_BYTES: usize = 16 << 10;
 /// Room that an answer gets because its length says so.
 const ROOM_BYTES_MAX: usize = 16 << 20;
+/// The start of a TLS alert record. As a length, it is above [`ANSWER_BYTES_MAX`].
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 /// How long connecting and asking for versions may take.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// What the first request is asked at: every broker since 2.4 understands it, and older ones say so.
@@ -179,7 +184,12 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     pub fn is_closed(&self) -> bool {
         self.inner.shared.failure.borrow().is_some()
             || self.inner.queue.is_closed()
-            || self.inner.retire_at.get().is_some_and(|at| self.inner.world.clock.tick() >= at)
+            || self.is_expiring()
+    }
+
+    /// Whether its SASL session is about to expire.
+    pub fn is_expiring(&self) -> bool {
+        self.inner.retire_at.get().is_some_and(|at| self.inner.world.clock.tick() >= at)
     }
 
     /// The newest version of `R` that both sides speak, and that is at most `newest`.
@@ -321,7 +331,7 @@ _ => unreachable(format!("the TLS handshake was interrupted, so the listener may
     /// KIP-35; a broker that lacks our version answers at version 0 and says which it has (KIP-511).
     async fn ask_versions(&self) -> Result<(), Error> {
         let body = ApiVersionsRequest {
-            client_software_name: Str::from_static("klamm"),
+            client_software_name: Str::from_static(SOFTWARE_NAME),
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         };
@@ -407,6 +417,11 @@ async fn read_answers(read: impl AsyncRead + Unpin, waiting: &Waiting) -> std::i
     loop {
         let mut prefix = [0; frame::LENGTH_BYTES];
         read.read_exact(&mut prefix).await?;
+        if prefix.starts_with(&TLS_ALERT) {
+            let reason = "the listener uses TLS; hint: connect with --tls or --tls-ca, or with \
+                          a profile or --command-config that enables TLS";
+            return Err(std::io::Error::new(ErrorKind::InvalidData, reason));
+        }
         let length = frame::length(&prefix, ANSWER_BYTES_MAX).map_err(std::io::Error::other)?;
         let length = length.expect("the prefix was read whole");
         // Consecutive large responses reuse one buffer; a small one releases it.

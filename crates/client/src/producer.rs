@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Mutex, Notify, oneshot};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Codec, NewRecord};
 use wire::{ErrorCode, InitProducerIdRequest, ProduceRequest, Records, Str};
@@ -25,9 +25,12 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::metadata::TopicMetadata;
 use crate::partitioner::{Sticky, partition_for_key};
+use crate::transactional::{TransactionOptions, TransactionalProducer};
 
 /// The first version of Produce that names topics by their id.
 const PRODUCE_BY_ID: i16 = 13;
+/// The last version of Produce whose transactions add their partitions explicitly.
+const PRODUCE_IN_TRANSACTION: i16 = 11;
 /// Bytes that a record takes in a batch beside key, value and headers, at most.
 const RECORD_OVERHEAD: usize = 32;
 
@@ -194,6 +197,15 @@ struct Inner {
     buffered: Cell<usize>,
     /// Rung when a batch is done.
     progress: Notify,
+    transaction: Option<Transaction>,
+}
+
+/// The one transaction that all records of a producer belong to.
+struct Transaction {
+    id: Str,
+    control: Mutex<TransactionalProducer>,
+    /// The first record that was not delivered, which rules out a commit.
+    failure: RefCell<Option<Error>>,
 }
 
 impl Producer {
@@ -202,6 +214,51 @@ impl Producer {
     /// # Panics
     /// When it is idempotent without [`Acks::All`].
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Self {
+        Self::with(cluster, options, None)
+    }
+
+    /// A producer that writes all its records in one transaction, which [`Self::end_transaction`] ends. It fences earlier
+    /// producers with the same transactional id.
+    ///
+    /// # Errors
+    /// If the coordinator rejects the id or stays unavailable.
+    pub async fn in_transaction(
+        cluster: Cluster,
+        options: ProducerOptions,
+        id: &str,
+        timeout_ms: i32,
+    ) -> Result<Self, Error> {
+        let settings = TransactionOptions { id: id.to_owned(), timeout_ms, is_v2: false };
+        let control = TransactionalProducer::init(cluster.clone(), settings).await?;
+        let (producer_id, epoch) = control.identity();
+        let transaction = Transaction {
+            id: id.into(),
+            control: Mutex::new(control),
+            failure: RefCell::default(),
+        };
+        let options = ProducerOptions { acks: Acks::All, idempotent: true, ..options };
+        let producer = Self::with(cluster, options, Some(transaction));
+        producer.inner.identity.set(Some(Identity { id: producer_id, epoch, turn: 1 }));
+        Ok(producer)
+    }
+
+    /// Flushes, and then commits or aborts the producer's transaction, if it has one.
+    ///
+    /// # Errors
+    /// If that was rejected or its outcome is unknown. If a record was not delivered, a commit aborts and returns that error.
+    pub async fn end_transaction(self, commit: bool) -> Result<(), Error> {
+        let Some(transaction) = &self.inner.transaction else { return Ok(()) };
+        self.flush().await;
+        let (mut control, failure) = (transaction.control.lock().await, transaction.failure.take());
+        let ended = match control.has_partitions() {
+            false => Ok(()),
+            true if commit && failure.is_none() => control.commit().await,
+            true => control.abort().await,
+        };
+        failure.filter(|_| commit).map_or(ended, Err)
+    }
+
+    fn with(cluster: Cluster, options: ProducerOptions, transaction: Option<Transaction>) -> Self {
         assert!(
             !options.idempotent || options.acks == Acks::All,
             "an idempotent producer waits for all replicas"
@@ -215,6 +272,7 @@ impl Producer {
             turns: Cell::new(0),
             buffered: Cell::new(0),
             progress: Notify::new(),
+            transaction,
         };
         Self { inner: Rc::new(inner) }
     }
@@ -318,6 +376,9 @@ impl Inner {
                 self.put_back(&partition, batch, bytes / 2);
                 continue;
             }
+            if let (Some(transaction), Err(error)) = (&self.transaction, &outcome) {
+                transaction.failure.borrow_mut().get_or_insert_with(|| error.clone());
+            }
             for (at, pending) in (0i64..).zip(batch) {
                 let told = outcome.clone().map(|(base, append_time)| Delivered {
                     partition: partition.partition,
@@ -368,6 +429,9 @@ impl Inner {
         partition: &TopicPartition,
         batch: &[Pending],
     ) -> Result<(Option<i64>, Option<i64>), Error> {
+        if let Some(error) = self.transaction.as_ref().and_then(|it| it.failure.borrow().clone()) {
+            return Err(error);
+        }
         let oldest = batch.iter().map(|pending| pending.queued_at).min().unwrap_or_default();
         let since = oldest.max(self.queues.borrow()[partition].delivered_at);
         let waited = self.cluster.world().clock.tick().saturating_sub(since);
@@ -423,7 +487,9 @@ impl Inner {
             let queue = queues.get_mut(partition).expect("a queue stays");
             // Sequences wrap at 2^31, as in Kafka.
             queue.sequence = queue.sequence.wrapping_add(count) & i32::MAX;
-        } else if self.identity.get().is_some_and(|now| now.turn == used.turn) {
+        } else if self.transaction.is_none()
+            && self.identity.get().is_some_and(|now| now.turn == used.turn)
+        {
             self.identity.set(None);
         }
     }
@@ -434,6 +500,10 @@ impl Inner {
         batch: &[Pending],
     ) -> Result<(Bytes, Option<Identity>), Error> {
         let mut builder = BatchBuilder::new(self.options.codec);
+        if let Some(transaction) = &self.transaction {
+            Box::pin(transaction.control.lock().await.add_partition(partition)).await?;
+            builder.transactional = true;
+        }
         let mut identity = None;
         if self.options.idempotent {
             let now = self.identity().await?;
@@ -485,7 +555,11 @@ impl Inner {
         let leader = leader
             .ok_or_else(|| Error::refused(partition.to_string(), ErrorCode::LeaderNotAvailable))?;
         let connection = self.cluster.broker(leader).await?;
-        let newest = if topic.id.is_zero() { PRODUCE_BY_ID - 1 } else { i16::MAX };
+        let newest = match &self.transaction {
+            Some(_) => PRODUCE_IN_TRANSACTION,
+            None if topic.id.is_zero() => PRODUCE_BY_ID - 1,
+            None => i16::MAX,
+        };
         let version = connection.version::<ProduceRequest>(newest)?;
         let timeout = self.cluster.options().request_timeout;
         let data = PartitionProduceData {
@@ -494,6 +568,7 @@ impl Inner {
             ..Default::default()
         };
         let body = ProduceRequest {
+            transactional_id: self.transaction.as_ref().map(|it| it.id.clone()),
             acks: self.options.acks.number(),
             timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
             topic_data: vec![TopicProduceData {

@@ -101,7 +101,7 @@ impl TransactionalProducer {
         partition: &TopicPartition,
         records: &[NewRecord],
     ) -> Result<i64, Error> {
-        if !self.options.is_v2 && !self.added.contains(partition) {
+        if !self.options.is_v2 {
             self.add_partition(partition).await?;
         }
         let sequence = self.sequences.get(partition).copied().unwrap_or(0);
@@ -136,7 +136,16 @@ impl TransactionalProducer {
         Ok(response.responses[0].partition_responses[0].base_offset)
     }
 
-    async fn add_partition(&mut self, partition: &TopicPartition) -> Result<(), Error> {
+    /// Whether a partition was added to the current transaction explicitly.
+    pub(crate) fn has_partitions(&self) -> bool {
+        !self.added.is_empty()
+    }
+
+    /// Adds a partition to the current transaction, unless it is part of it.
+    pub(crate) async fn add_partition(&mut self, partition: &TopicPartition) -> Result<(), Error> {
+        if self.added.contains(partition) {
+            return Ok(());
+        }
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.id(),
             v3_and_below_producer_id: self.producer_id,

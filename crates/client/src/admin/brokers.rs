@@ -73,6 +73,21 @@ impl Admin {
             .await
     }
 
+    /// Whether this client has Describe on the cluster. Unlike a denied request, this is not audited.
+    ///
+    /// # Errors
+    /// When no broker responds.
+    pub async fn may_describe_cluster(&self) -> Result<bool, Error> {
+        let request = DescribeClusterRequest {
+            endpoint_type: 1,
+            include_cluster_authorized_operations: true,
+            ..Default::default()
+        };
+        let response = self.cluster.retry(async || self.cluster.ask_any(&request).await).await?;
+        Ok(response.cluster_authorized_operations & (1 << wire::acl::Operation::Describe as i32)
+            != 0)
+    }
+
     /// What the broker `id` stores, and where.
     ///
     /// # Errors

@@ -24,6 +24,8 @@ pub enum ConfigResource {
     Broker(Option<i32>),
     /// A group's (KIP-848).
     Group(String),
+    /// The log levels of a broker (KIP-412).
+    BrokerLogger(i32),
 }
 
 impl ConfigResource {
@@ -31,6 +33,7 @@ impl ConfigResource {
         match self {
             Self::Topic(_) => 2,
             Self::Broker(_) => 4,
+            Self::BrokerLogger(_) => 8,
             Self::Group(_) => 32,
         }
     }
@@ -38,7 +41,7 @@ impl ConfigResource {
     fn name(&self) -> Str {
         match self {
             Self::Topic(name) | Self::Group(name) => name.into(),
-            Self::Broker(Some(id)) => id.to_string().into(),
+            Self::Broker(Some(id)) | Self::BrokerLogger(id) => id.to_string().into(),
             Self::Broker(None) => Str::EMPTY,
         }
     }
@@ -50,6 +53,7 @@ impl fmt::Display for ConfigResource {
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Group(name) => write!(f, "group {name}"),
             Self::Broker(Some(id)) => write!(f, "broker {id}"),
+            Self::BrokerLogger(id) => write!(f, "the loggers of broker {id}"),
             Self::Broker(None) => f.write_str("all brokers"),
         }
     }
@@ -144,7 +148,7 @@ impl Admin {
             .retry(async || {
                 let answer = match resource {
                     // A broker knows only its own settings.
-                    ConfigResource::Broker(Some(id)) => {
+                    ConfigResource::Broker(Some(id)) | ConfigResource::BrokerLogger(id) => {
                         self.cluster.ask_named_broker(*id, &body).await?
                     }
                     ConfigResource::Broker(None)
@@ -231,7 +235,7 @@ impl Admin {
         self.cluster
             .retry(async || {
                 let answer = match resource {
-                    ConfigResource::Broker(Some(id)) => {
+                    ConfigResource::Broker(Some(id)) | ConfigResource::BrokerLogger(id) => {
                         self.cluster.ask_named_broker(*id, &body).await?
                     }
                     ConfigResource::Broker(None)
