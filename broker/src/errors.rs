@@ -190,7 +190,10 @@ impl KafkaCode for AlterConfigsError {
                 ErrorCode::InvalidRequest
             }
             Self::Config(config::ConfigError::ReadOnly { .. }) => ErrorCode::InvalidRequest,
-            Self::NotAList { .. } | Self::Config(_) => ErrorCode::InvalidConfig,
+            Self::NotAList { .. } | Self::Config(_) | Self::Subscription(_) => {
+                ErrorCode::InvalidConfig
+            }
+            Self::LevelTooLow(error) => error.code(),
             Self::UnknownTopic { .. } => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownBroker { .. } => ErrorCode::BrokerIdNotRegistered,
         }

@@ -35,6 +35,7 @@ mod shard;
 mod tier;
 mod trace;
 
+pub use api::LogLevels;
 pub use data_dir::DataDirError;
 pub use exporter::metrics;
 pub use quorum::{Found, RecoverError, Recovery};

@@ -28,6 +28,33 @@ pub(crate) enum Purpose {
     Transactions,
 }
 
+impl Purpose {
+    const ALL: [Self; 8] = [
+        Self::Replication,
+        Self::Controller,
+        Self::Quorum,
+        Self::MetadataFetch,
+        Self::GroupLag,
+        Self::SchemaRegistry,
+        Self::ShareGroups,
+        Self::Transactions,
+    ];
+
+    /// The text before and after the node id.
+    fn client_id(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Controller => ("broker-", ""),
+            Self::Replication => ("replica-", ""),
+            Self::Quorum => ("klamm-quorum-", ""),
+            Self::MetadataFetch => ("klamm-observer-", ""),
+            Self::Transactions => ("broker-", "-txn"),
+            Self::ShareGroups => ("broker-", "-share"),
+            Self::SchemaRegistry => ("broker-", "-schemas"),
+            Self::GroupLag => ("broker-", "-lag"),
+        }
+    }
+}
+
 /// Connects to other nodes on behalf of this one.
 #[derive(Clone)]
 pub(crate) struct PeerConnector {
@@ -48,17 +75,8 @@ impl PeerConnector {
         port: u16,
         purpose: Purpose,
     ) -> Result<Connection, client::Error> {
-        let node = self.node;
-        let client_id = match purpose {
-            Purpose::Controller => format!("broker-{node}"),
-            Purpose::Replication => format!("replica-{node}"),
-            Purpose::Quorum => format!("klamm-quorum-{node}"),
-            Purpose::MetadataFetch => format!("klamm-observer-{node}"),
-            Purpose::Transactions => format!("broker-{node}-txn"),
-            Purpose::ShareGroups => format!("broker-{node}-share"),
-            Purpose::SchemaRegistry => format!("broker-{node}-schemas"),
-            Purpose::GroupLag => format!("broker-{node}-lag"),
-        };
+        let (prefix, suffix) = purpose.client_id();
+        let client_id = format!("{prefix}{}{suffix}", self.node);
         let result =
             Connection::open_with(&self.world, host, port, &client_id, &self.security.for_peers())
                 .await;
@@ -79,11 +97,10 @@ impl PeerConnector {
     }
 }
 
-/// Whether a client id has the form that [`PeerConnector::connect`] uses. It proves nothing by itself.
-pub(crate) fn is_peer_client_id(id: &str) -> bool {
-    let prefixes = ["broker-", "replica-", "klamm-quorum-", "klamm-observer-"];
-    prefixes
-        .iter()
-        .filter_map(|prefix| id.strip_prefix(prefix))
-        .any(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+/// The node that a client id names, if [`PeerConnector::connect`] could have made it. It proves nothing by itself.
+pub(crate) fn node_of_client_id(id: &str) -> Option<BrokerId> {
+    Purpose::ALL.into_iter().find_map(|purpose| {
+        let (prefix, suffix) = purpose.client_id();
+        id.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok().map(BrokerId)
+    })
 }

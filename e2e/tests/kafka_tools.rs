@@ -276,3 +276,54 @@ fn kafka_transactions_lists_describes_and_aborts() -> Result<()> {
     ensure!(run(&format!("describe-producers {partition}"))?.contains("None"));
     Ok(())
 }
+
+#[test]
+fn a_java_producer_pushes_what_kafka_client_metrics_subscribes_to() -> Result<()> {
+    let Some(tools) = Tools::start()? else { return Ok(()) };
+    let bootstrap = tools.cluster.bootstrap();
+    let manage = |words: &str, expected: &str| {
+        tools.kafka.expect_output(
+            "org.apache.kafka.tools.ClientMetricsCommand",
+            &bootstrap,
+            words,
+            expected,
+        )
+    };
+    manage(
+        "--alter --name all --metrics org.apache.kafka.producer. --interval 500 --match client_id=perf-.*",
+        "Altered",
+    )?;
+    manage("--describe", "match=client_id=perf-.*")?;
+    tools.cluster.create_topic(TOPIC, 1)?;
+    let load = format!("--topic {TOPIC} --num-records 30 --record-size 1 --throughput 10");
+    tools.run("org.apache.kafka.tools.ProducerPerformance", &Vec::from_iter(load.split(' ')))?;
+    let page = tools.cluster.metrics()?;
+    let sent =
+        "klamm_client_counter_total{name=\"org.apache.kafka.producer.topic.record.send.total\"";
+    let line = page.lines().find(|it| it.starts_with(sent)).with_context(|| page.clone())?;
+    ensure!(line.contains(&format!("topic=\"{TOPIC}\"")) && !line.ends_with(" 0"), "{line}");
+    manage("--delete --name all", "Deleted")
+}
+
+#[test]
+fn tools_reach_controllers_and_change_their_loggers() -> Result<()> {
+    let Some(tools) = Tools::start()? else { return Ok(()) };
+    // The brokers' one listener is also their address as voters.
+    let bootstrap = tools.cluster.bootstrap();
+    let follower = tools.cluster.controller()? % 3 + 1;
+    let loggers = format!("--entity-type broker-loggers --entity-name {follower}");
+    for (class, words, expected) in [
+        (QUORUM, "describe --status", "LeaderId:"),
+        (
+            "kafka.admin.ConfigCommand",
+            &format!("{loggers} --alter --add-config broker::tier=DEBUG"),
+            "Completed",
+        ),
+        ("kafka.admin.ConfigCommand", &format!("{loggers} --describe"), "broker::tier=DEBUG"),
+    ] {
+        let arguments = ["--bootstrap-controller", &bootstrap].into_iter().chain(words.split(' '));
+        let said = tools.kafka.tool(class, &Vec::from_iter(arguments))?;
+        ensure!(said.contains(expected), "{words}: {said}");
+    }
+    Ok(())
+}

@@ -195,6 +195,8 @@ codes! {
     SaslAuthenticateResponse { [] no_throttle_time }
     DescribeProducersResponse { [topics partitions] }
     ListConfigResourcesResponse { [] }
+    GetTelemetrySubscriptionsResponse { [] }
+    PushTelemetryResponse { [] }
     DescribeTopicPartitionsResponse { [topics] }
     AlterReplicaLogDirsResponse { [results partitions] }
     ValidateConfigResponse { [] no_throttle_time }

@@ -14,7 +14,9 @@ use tokio::sync::mpsc;
 use wire::{ApiKey, Str, TraceContext, Uuid};
 
 use super::data::produce::Awaited;
+use super::settings::LogLevels;
 use super::share::SessionOwner;
+use super::telemetry::Telemetry;
 use crate::controller::ActiveController;
 use crate::controller_client::ProducerIdManager;
 use crate::log_manager::LogManager;
@@ -38,6 +40,9 @@ pub(crate) struct Apis {
     share_sessions: Mutex<ShareSessions>,
     /// Receives spans, if tracing is enabled.
     pub(crate) collector: OnceLock<mpsc::Sender<Span>>,
+    /// Set if the program lets requests change its log levels.
+    pub(crate) log_levels: OnceLock<Arc<LogLevels>>,
+    pub(crate) telemetry: Telemetry,
 }
 
 impl Apis {
@@ -48,6 +53,8 @@ impl Apis {
             producer_ids: ProducerIdManager::default(),
             share_sessions: Mutex::default(),
             collector: OnceLock::new(),
+            log_levels: OnceLock::new(),
+            telemetry: Telemetry::default(),
         }
     }
 
@@ -73,6 +80,8 @@ pub(crate) struct ConnectionContext {
     pub(crate) heartbeats_of: Cell<Option<BrokerId>>,
     /// What the client runs, once it has said so.
     pub(crate) client: OnceCell<Client>,
+    /// The name and version of that software, unless they are very long. Metrics may count it under another name.
+    pub(super) software: OnceCell<(Box<str>, Box<str>)>,
     /// Who it is, once it has asked at an old version.
     pub(crate) old_client: OnceCell<Client>,
     /// Producers that will begin once their topic is known here.
@@ -102,6 +111,7 @@ impl ConnectionContext {
             is_forwarded: false,
             heartbeats_of: Cell::new(None),
             client: OnceCell::new(),
+            software: OnceCell::new(),
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
             produce_queues: Rc::default(),
@@ -137,6 +147,11 @@ impl ConnectionContext {
     /// Whether the client is trusted like a broker: it uses an internal listener, and no ACLs apply to it.
     pub(crate) fn is_privileged(&self) -> bool {
         self.session.privilege() != Privilege::Acls && self.is_internal()
+    }
+
+    /// The name and version of the client's software.
+    pub(super) fn software(&self) -> (&str, &str) {
+        self.software.get().map_or(("unknown", "unknown"), |(name, version)| (name, version))
     }
 
     pub(super) fn is_internal(&self) -> bool {

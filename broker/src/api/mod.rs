@@ -18,6 +18,7 @@ mod schemas;
 mod security;
 mod settings;
 mod share;
+mod telemetry;
 mod throttle;
 mod topics;
 mod txn;
@@ -35,6 +36,8 @@ use crate::node::Node;
 use answer::Codes;
 use authorize::Rule;
 use context::RequestContext;
+
+pub use settings::LogLevels;
 
 pub(crate) use context::{Apis, ConnectionContext};
 pub(crate) use forward::framed;
@@ -130,6 +133,8 @@ switchboard! {
         DescribeProducers => data::describe_producers,
         ListConfigResources => cluster::list_config_resources,
         DescribeTopicPartitions => cluster::describe_topic_partitions,
+        GetTelemetrySubscriptions => telemetry::get_telemetry_subscriptions,
+        PushTelemetry => telemetry::push_telemetry,
         AlterReplicaLogDirs => topics::alter_replica_log_dirs,
         ValidateConfig => maintenance::validate_config,
         WatchMetadata => maintenance::watch_metadata,

@@ -26,6 +26,7 @@ use wire::{ApiKey, DecodeError, Reader};
 use world::clock::LocalFuture;
 
 use super::context::{ConnectionContext, RequestContext};
+use super::settings::loggers;
 use super::{BETWEEN_BROKERS, Body, CONTROLLER, cluster, dispatch, forward, maintenance, versions};
 use crate::net::Reply;
 use crate::security::Privilege;
@@ -46,7 +47,10 @@ fn run(context: &Rc<ConnectionContext>, frame: BytesMut) -> Result<LocalFuture<R
     check_listener(&call)?;
     check_available(&call)?;
     Ok(call.metered(body, |call, body| {
-        match CONTROLLER.contains(&call.key) && !call.context.is_forwarded {
+        match CONTROLLER.contains(&call.key)
+            && !call.context.is_forwarded
+            && !loggers::is_local(&call, &body)
+        {
             true => Box::pin(forward::to_controller(call, body)),
             false => dispatch(call, body),
         }

@@ -25,6 +25,7 @@ pub(crate) struct DetachedContext {
     listener: Arc<str>,
     session: Session,
     client: OnceCell<Client>,
+    software: OnceCell<(Box<str>, Box<str>)>,
 }
 
 impl ConnectionContext {
@@ -46,15 +47,19 @@ impl ConnectionContext {
     }
 
     pub(crate) fn detach(self) -> DetachedContext {
-        let Self { apis, listener, session, client, .. } = self;
-        DetachedContext { apis, listener, session, client }
+        let Self { apis, listener, session, client, software, .. } = self;
+        DetachedContext { apis, listener, session, client, software }
     }
 }
 
 impl DetachedContext {
     pub(crate) fn attach(self, shard: Rc<Shard>) -> ConnectionContext {
-        let Self { apis, listener, session, client } = self;
-        ConnectionContext { client, ..ConnectionContext::new(apis, shard, listener, session) }
+        let Self { apis, listener, session, client, software } = self;
+        ConnectionContext {
+            client,
+            software,
+            ..ConnectionContext::new(apis, shard, listener, session)
+        }
     }
 }
 

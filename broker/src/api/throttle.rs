@@ -38,7 +38,7 @@ impl RequestContext {
         let is_exempt = context.is_forwarded
             || !context.session.is_logged_in()
             || context.session.privilege() == Privilege::SuperListener
-            || ((BETWEEN_BROKERS.contains(&self.key) || self.has_peer_client_id())
+            || ((BETWEEN_BROKERS.contains(&self.key) || self.claims_to_be_peer())
                 && context.is_privileged());
         if !is_exempt {
             let client_id = self.client_id.as_deref().unwrap_or_default();
@@ -53,8 +53,15 @@ impl RequestContext {
         !is_exempt
     }
 
-    fn has_peer_client_id(&self) -> bool {
-        self.client_id.as_deref().is_some_and(crate::peer::is_peer_client_id)
+    /// On a listener that clients share with brokers, only the client id and the software tell them apart.
+    fn claims_to_be_peer(&self) -> bool {
+        let Some(node) = self.client_id.as_deref().and_then(crate::peer::node_of_client_id) else {
+            return false;
+        };
+        // The first request names the software, and a new node sends it before it has registered.
+        self.key == ApiKey::ApiVersions
+            || (self.context.software().0 == client::connection::SOFTWARE_NAME
+                && self.state().image.broker(node).is_some())
     }
 
     pub(super) fn record_usage(&self, kind: QuotaKind, amount: f64) {

@@ -132,6 +132,7 @@ fn warn_of_ignored_settings(records: &[Record]) {
             Resource::Topic(_) => config::rows::topic::find(key),
             Resource::Broker(_) | Resource::AllBrokers => config::rows::broker::find(key),
             Resource::Group(_) => config::rows::group::find(key),
+            Resource::ClientMetrics(_) | Resource::GroupAuthors(_) => continue,
         };
         // Many tools send every default with each new topic.
         for warning in config::ignored::warnings(row.ok().filter(|row| row.default != Some(value)))

@@ -6,7 +6,7 @@ use engine::{LeaderEpoch, Now};
 use storage::{Read, ReadError, ReadRequest};
 use wire::ErrorCode;
 
-use super::reader::{Reader, far_refusal, nearest, refusal};
+use super::reader::{Reader, far_refusal, is_readable_follower, nearest, refusal};
 use super::{LogReadResult, PartitionRead};
 use crate::errors::KafkaCode;
 use crate::metrics::ReadFrom;
@@ -73,7 +73,10 @@ fn read_one(
         Err(missing) => return LogReadResult::refused(*slot, missing.code()),
     };
     let mut partition = partition.borrow_mut();
-    let is_far = reader.rack().is_some() && partition.serves_far_readers();
+    let is_far = match reader {
+        Reader::Debugging => is_readable_follower(&partition),
+        _ => reader.rack().is_some() && partition.serves_far_readers(),
+    };
     let refusal = if is_far { far_refusal } else { refusal };
     if let Some(code) = refusal(replicas, &partition, wanted.current_leader_epoch) {
         return LogReadResult::refused(*slot, code);
@@ -106,7 +109,7 @@ fn read_one(
         Reader::Replica { id, .. } if partition.sends_slowly_to(*id) => {
             Some(replicas.throttles.leader.ask(&replicas.node))
         }
-        Reader::Replica { .. } | Reader::Consumer { .. } => None,
+        Reader::Replica { .. } | Reader::Consumer { .. } | Reader::Debugging => None,
     };
     let (max_bytes, at_least_one) = match slowly {
         None => (max_bytes, at_least_one),

@@ -23,7 +23,9 @@ use crate::replica_manager::ReplicaManager;
 use crate::tier::Tiers;
 
 pub(crate) use self::empty_batches::without_empty_batches;
-pub(crate) use self::reader::{Reader, refusal};
+pub(crate) use self::reader::{
+    DEBUGGING_REPLICA_ID, Reader, far_refusal, is_readable_follower, refusal,
+};
 pub(crate) use self::result::LogReadResult;
 
 /// So many partitions of one Fetch are looked for in the bucket at a time: what is loaded for more would make room for

@@ -17,6 +17,8 @@ pub(crate) enum Reader {
         /// Where it is; empty if it does not say. `None`: its version does not know of followers.
         rack: Option<Arc<str>>,
     },
+    /// A tool that compares replicas (replica id -2). Any replica serves it the records that it knows to be committed.
+    Debugging,
     /// A follower, and the epoch of its registration.
     Replica {
         id: BrokerId,
@@ -29,7 +31,7 @@ pub(crate) enum Reader {
 impl Reader {
     pub(crate) fn view(&self) -> View {
         match self {
-            Self::Consumer { committed: false, .. } => View::Committed,
+            Self::Consumer { committed: false, .. } | Self::Debugging => View::Committed,
             Self::Consumer { committed: true, .. } => View::Stable,
             Self::Replica { .. } => View::All,
         }
@@ -41,14 +43,14 @@ impl Reader {
 
     pub(crate) fn replica(&self) -> Option<BrokerId> {
         match self {
-            Self::Consumer { .. } => None,
+            Self::Consumer { .. } | Self::Debugging => None,
             Self::Replica { id, .. } => Some(*id),
         }
     }
 
     pub(crate) fn news(&self) -> Option<&Arc<DirtyPartitions>> {
         match self {
-            Self::Consumer { .. } => None,
+            Self::Consumer { .. } | Self::Debugging => None,
             Self::Replica { news, .. } => Some(news),
         }
     }
@@ -57,9 +59,17 @@ impl Reader {
     pub(crate) fn rack(&self) -> Option<&str> {
         match self {
             Self::Consumer { rack, .. } => rack.as_deref(),
-            Self::Replica { .. } => None,
+            Self::Replica { .. } | Self::Debugging => None,
         }
     }
+}
+
+/// The replica id of [`Reader::Debugging`].
+pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
+
+/// Whether [`Reader::Debugging`] reads this replica as a follower.
+pub(crate) fn is_readable_follower(partition: &Partition) -> bool {
+    !partition.is_leader() && !partition.log.is_truncating()
 }
 
 /// Why this broker does not answer for the partition, if it does not.

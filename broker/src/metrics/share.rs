@@ -11,6 +11,7 @@ pub(crate) struct ShareCounts {
     /// By [`Self::OUTCOMES`].
     pub(crate) outcomes: [Counter; 4],
     pub(crate) dead_lettered: Counter,
+    pub(crate) copies_withheld: Counter,
     pub(crate) discarded: Counter,
 }
 

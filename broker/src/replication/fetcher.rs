@@ -170,7 +170,7 @@ impl Fetcher {
         let mut session = Session::default();
 
         loop {
-            if self.stopped.get() || self.followed.borrow().is_empty() {
+            if self.stopped.get() || self.followed.borrow().is_empty() || connection.is_expiring() {
                 return Left::Changed;
             }
             self.flush_what_counts(replicas, session.is_new()).await;

@@ -27,7 +27,7 @@ use world::clock::LocalFuture;
 use world::{Bucket, World, watch};
 
 use self::listeners::bind_http;
-use crate::api::Apis;
+use crate::api::{Apis, LogLevels};
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel, wait_until_safe};
 use crate::data_dir::DataDir;
@@ -161,6 +161,11 @@ impl Running {
         let (collector, spans) = mpsc::channel(SPANS_MAX);
         self.apis.collector.get_or_init(|| collector);
         spans
+    }
+
+    /// Lets requests for this broker's loggers read and change `levels`. Only the first call has an effect.
+    pub fn serve_log_levels(&self, levels: Arc<LogLevels>) {
+        self.apis.log_levels.get_or_init(|| levels);
     }
 
     /// Completes when clients are served, or the broker's disk has failed.

@@ -1,12 +1,11 @@
 //! Fields whose feature arrives later: each gets Kafka 4.4's answer with that feature off.
 
-use wire::describe_configs::request::DescribeConfigsResource;
 use wire::fetch::request::{FetchPartition, FetchTopic};
 use wire::offset_fetch::request::OffsetFetchRequestGroup;
 use wire::record::{BatchBuilder, Codec, NewRecord};
 use wire::{
-    ApiKey, ApiVersionsRequest, DescribeConfigsRequest, DescribeLogDirsRequest, FetchRequest,
-    FindCoordinatorRequest, OffsetFetchRequest,
+    ApiKey, ApiVersionsRequest, DescribeLogDirsRequest, FetchRequest, FindCoordinatorRequest,
+    OffsetFetchRequest,
 };
 
 use crate::exchange::{public_keys, text, versions, with_broker};
@@ -50,11 +49,7 @@ fn what_is_not_served_is_not_advertised() {
     with_broker(async |peer| {
         let answer = peer.ask(hello(), 5).await;
         let told: Vec<i16> = answer.api_keys.iter().map(|one| one.api_key).collect();
-        for later in [
-            ApiKey::StreamsGroupTopologyDescriptionUpdate,
-            ApiKey::WriteShareGroupState,
-            ApiKey::GetTelemetrySubscriptions,
-        ] {
+        for later in [ApiKey::StreamsGroupTopologyDescriptionUpdate, ApiKey::WriteShareGroupState] {
             assert!(public_keys().any(|key| key == later));
             assert!(!told.contains(&later.number()), "{later}");
         }
@@ -128,23 +123,5 @@ fn no_log_dir_is_cordoned() {
     with_broker(async |peer| {
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
         assert!(!peer.ask(request, 5).await.results[0].is_cordoned);
-    });
-}
-
-#[test]
-fn loggers_and_client_metrics_have_no_settings() {
-    with_broker(async |peer| {
-        for (resource_type, name) in [(8, "0"), (16, "subscription")] {
-            let resource = DescribeConfigsResource {
-                resource_type,
-                resource_name: text(name),
-                configuration_keys: None,
-                ..Default::default()
-            };
-            let resources = vec![resource];
-            let request = DescribeConfigsRequest { resources, ..Default::default() };
-            let answer = peer.ask(request, 4).await.results.remove(0);
-            assert_eq!((answer.error_code, answer.configs.len()), (0, 0));
-        }
     });
 }

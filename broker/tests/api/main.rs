@@ -1,6 +1,7 @@
 //! Every API at every version that is advertised, against a running broker on a real socket: what goes
 //! out and comes back is frames.
 
+mod client_metrics;
 mod cluster;
 mod connections;
 mod data;

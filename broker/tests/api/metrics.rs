@@ -97,6 +97,8 @@ fn every_row_of_the_table_is_told() {
                     "share_in_flight_records"
                     | "share_dead_letter_pending_records"
                     | "share_dead_letter_failing_seconds" => true,
+                    // No client has pushed metrics.
+                    "client_gauge" | "client_counter_total" | "client_metrics_pushes_total" => true,
                     "process_start_time_seconds" => false,
                     _ => ["Bucket", "Schemas"].contains(&chapter.title) || !is_linux,
                 };

@@ -199,7 +199,7 @@ fn every_version_of_alter_configs_replaces() {
             }
             assert_eq!(alter(peer, (TOPIC, "missing"), Vec::new(), version).await, 3);
             assert_eq!(alter(peer, (BROKER, "4"), Vec::new(), version).await, 102);
-            assert_eq!(alter(peer, (CLIENT_METRICS, "x"), Vec::new(), version).await, 42);
+            assert_eq!(alter(peer, (CLIENT_METRICS, ""), Vec::new(), version).await, 42);
         }
     });
 }

@@ -115,3 +115,19 @@ fn no_broker_is_fenced_when_the_machine_of_the_active_controller_is_gone() {
         });
     }
 }
+
+#[test]
+fn a_controller_listener_lists_the_controllers() {
+    run_with(6405, &APART, async |cluster| {
+        let leader = begin(cluster).await;
+        let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
+        for id in NODES {
+            let described = ask(cluster, id, request.clone()).await;
+            assert_eq!((described.endpoint_type, described.controller_id), (2, leader));
+            let listed = described.brokers.iter().map(|it| (it.broker_id, it.host.to_string()));
+            assert!(listed.eq(NODES.map(|id| (id, cluster.host(id).address().to_string()))));
+        }
+        let refused = ask(cluster, BROKERS[0], request).await;
+        assert_eq!(refused.error_code, ErrorCode::MismatchedEndpointType.number());
+    });
+}

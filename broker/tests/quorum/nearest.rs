@@ -230,3 +230,32 @@ fn a_consumer_reads_each_record_once_though_its_follower_goes() {
         assert_eq!(consumer.nearest(&partition), None, "the leader answers");
     });
 }
+
+#[test]
+fn a_follower_serves_the_debugging_replica_id() {
+    use wire::list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
+    run(6404, async |cluster| {
+        let (leader, followers) = roles(cluster).await;
+        produce(cluster, Acks::All, 10).await;
+        cluster.simulation.sleep(Duration::from_secs(2)).await;
+        for id in followers.into_iter().chain([leader]) {
+            let connection = cluster.connect(id).await.expect("it listens");
+            let partitions =
+                vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+            let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+            let request = FetchRequest { replica_id: -2, topics, ..Default::default() };
+            let response =
+                connection.ask_at(&request, FETCH, SOON * 20).await.expect("it responds");
+            let read = &response.responses[0].partitions[0];
+            assert!(has_records(read) && read.high_watermark == 10, "{read:?}");
+
+            for (replica_id, end) in [(-2, 10), (-1, if id == leader { 10 } else { -1 })] {
+                let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+                let topics =
+                    vec![ListOffsetsTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+                let request = wire::ListOffsetsRequest { replica_id, topics, ..Default::default() };
+                assert_eq!(ask(cluster, id, request).await.topics[0].partitions[0].offset, end);
+            }
+        }
+    });
+}

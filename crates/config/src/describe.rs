@@ -1,7 +1,7 @@
 //! What DescribeConfigs answers, versions 1 to 4.
 
 use crate::Properties;
-use crate::rows::{broker, group, topic};
+use crate::rows::{broker, client_metrics, group, topic};
 use crate::setting::{Effect, Kind, Setting};
 use crate::settings::{Found, Settings};
 
@@ -19,6 +19,8 @@ pub enum Source {
     StaticBroker = 4,
     /// The table.
     Default = 5,
+    /// The client metrics subscription itself.
+    ClientMetrics = 7,
     /// The group itself.
     Group = 8,
 }
@@ -121,6 +123,17 @@ impl Settings {
         };
         sorted(group::rows().map(describe).collect())
     }
+
+    /// Every setting of a client metrics subscription with these overrides.
+    pub fn describe_subscription(overrides: &Properties) -> Vec<Described> {
+        let describe = |row: &'static Setting| {
+            let own = overrides.get(row.key).map(|text| synonym(row, text, Source::ClientMetrics));
+            let default = row.default.map(|text| synonym(row, text, Source::Default));
+            let synonyms: Vec<_> = own.into_iter().chain(default).collect();
+            described(row, synonyms.first().and_then(|it| it.value.clone()), synonyms)
+        };
+        client_metrics::rows().map(describe).collect()
+    }
 }
 
 fn described(row: &'static Setting, value: Option<String>, synonyms: Vec<Synonym>) -> Described {
@@ -146,12 +159,11 @@ fn synonym_of(row: &Setting, found: Found<'_>) -> Synonym {
     Synonym { key: found.alias.key, value, source: found.source }
 }
 
-/// The default that a topic setting inherits, under the broker-wide name that has one.
+/// The default that a topic setting inherits, if its first broker-wide name has one. Kafka omits those in other units.
 fn broker_default(row: &Setting) -> Option<Synonym> {
-    row.aliases.iter().find_map(|alias| {
-        let default = broker::find(alias.key).ok()?.default?;
-        Some(Synonym { key: alias.key, value: Some(default.to_owned()), source: Source::Default })
-    })
+    let key = row.aliases.first()?.key;
+    let default = broker::find(key).ok()?.default?;
+    Some(Synonym { key, value: Some(default.to_owned()), source: Source::Default })
 }
 
 /// The documentation, with a note about what the setting does not do.

@@ -45,8 +45,8 @@ pub enum ConfigError {
         /// What to do.
         hint: String,
     },
-    /// The key cannot be changed while brokers run.
-    #[error("{key} cannot be changed here; hint: {}", read_only_hint(*scope))]
+    /// The key cannot be changed while brokers run. Some programs look for Kafka's wording.
+    #[error("Cannot update these configs dynamically: {key}; hint: {}", read_only_hint(*scope))]
     ReadOnly {
         /// The key.
         key: String,

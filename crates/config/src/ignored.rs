@@ -117,7 +117,12 @@ mod tests {
                 .chain(bounds("max"))
         };
         let read = || {
-            crate::BrokerConfig::ROWS.iter().chain(topic::rows()).chain(security()).chain(groups())
+            crate::BrokerConfig::ROWS
+                .iter()
+                .chain(crate::TelemetryConfig::ROWS)
+                .chain(topic::rows())
+                .chain(security())
+                .chain(groups())
         };
         for row in broker::rows().filter(|row| row.effect == Effect::Acts) {
             let reads_it = |it: &Setting| {

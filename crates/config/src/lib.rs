@@ -48,6 +48,7 @@ pub use error::ConfigError;
 pub use group::{MigrationPolicy, ShareOffsetReset};
 pub use problems::problems_of_broker;
 pub use rows::broker::BrokerConfig;
+pub use rows::client_metrics::{SubscriptionSettings, TelemetryConfig};
 pub use rows::group::GroupSettings;
 pub use rows::group_coordinator::GroupCoordinatorConfig;
 pub use rows::security::{ListenerConfig, SecurityConfig};

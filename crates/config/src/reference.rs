@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::rows::{broker, group, topic};
+use crate::rows::{broker, client_metrics, group, topic};
 use crate::setting::{Effect, Kind, Setting, Update, Valid};
 
 const HEAD: &str = "\
@@ -37,6 +37,7 @@ pub fn reference_markdown() -> String {
     let acts = |row: &&Setting| row.effect == Effect::Acts;
     section(&mut out, "Topic settings", topic::rows().filter(acts), false);
     section(&mut out, "Group settings", group::rows().filter(acts), false);
+    section(&mut out, "Client metrics subscription settings", client_metrics::rows(), false);
     section(&mut out, "Broker settings", broker::rows().filter(acts), true);
     out.push_str(
         "\n# Settings without effect\n\nKlamm accepts and reports these settings so that files \

@@ -5,7 +5,9 @@ use crate::error::ConfigError;
 use crate::rows::{broker, topic};
 use crate::setting::{Alias, Setting, Update};
 use crate::value::field;
-use crate::{BrokerConfig, GroupCoordinatorConfig, GroupSettings, Properties, TopicConfig};
+use crate::{
+    BrokerConfig, GroupCoordinatorConfig, GroupSettings, Properties, TelemetryConfig, TopicConfig,
+};
 
 /// The ratio of the default session timeout to the default heartbeat interval.
 const HEARTBEATS_PER_SESSION: i32 = 6;
@@ -23,6 +25,8 @@ pub struct Settings {
     pub broker: BrokerConfig,
     /// What the group and share coordinators read.
     pub groups: GroupCoordinatorConfig,
+    /// The limits on client metrics.
+    pub telemetry: TelemetryConfig,
     /// The settings of a group without overrides.
     pub(crate) group_defaults: GroupSettings,
 }
@@ -106,7 +110,8 @@ impl Settings {
         let groups = GroupCoordinatorConfig::read(|row| layers.value(row))?;
         let group_defaults = GroupSettings::read(|row| layers.inherited(row))?;
         group_defaults.check_heartbeats("group.")?;
-        Ok(Self { node, cluster, fixed, broker, groups, group_defaults })
+        let telemetry = TelemetryConfig::read(|row| layers.value(row))?;
+        Ok(Self { node, cluster, fixed, broker, groups, telemetry, group_defaults })
     }
 
     /// What a topic with these overrides reads.

@@ -51,12 +51,12 @@ fn dynamic_layers_take_dynamic_settings_only() {
     assert_eq!(with(&[("max.connections", "5")], &[("klamm.storage.limit.bytes", "5")]), Ok(()));
     assert_eq!(
         with(&[], &[("node.id", "5")]).unwrap_err(),
-        "node.id cannot be changed here; hint: it is only read at startup; set it in the --config \
+        "Cannot update these configs dynamically: node.id; hint: it is only read at startup; set it in the --config \
          file"
     );
     assert_eq!(
         with(&[("klamm.storage.limit.bytes", "5")], &[]).unwrap_err(),
-        "klamm.storage.limit.bytes cannot be changed here; hint: it is a per-broker setting, or \
+        "Cannot update these configs dynamically: klamm.storage.limit.bytes; hint: it is a per-broker setting, or \
          is only read at startup"
     );
     assert!(with(&[("max.connections", "-5")], &[]).is_err());

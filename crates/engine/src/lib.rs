@@ -21,6 +21,7 @@ pub mod security;
 pub mod session;
 pub mod sessions;
 pub mod share;
+pub mod telemetry;
 pub mod tier;
 pub mod txn;
 

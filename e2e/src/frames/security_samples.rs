@@ -9,6 +9,14 @@ use super::samples::add;
 pub(super) fn public(frames: &mut Vec<Frame>) -> Result<()> {
     use alter_client_quotas::request::{EntityData, EntryData, OpData};
     use alter_user_scram_credentials::request::ScramCredentialUpsertion;
+    add(frames, |_| GetTelemetrySubscriptionsRequest::default())?;
+    add(frames, |_| PushTelemetryRequest {
+        client_instance_id: Uuid([7; 16]),
+        subscription_id: 1,
+        // One gauge named `lag`, without data points.
+        metrics: b"\x0a\x0b\x12\x09\x12\x07\x0a\x03lag\x2a\x00"[..].into(),
+        ..Default::default()
+    })?;
     add(frames, |_| SaslHandshakeRequest {
         mechanism: "SCRAM-SHA-512".into(),
         ..Default::default()

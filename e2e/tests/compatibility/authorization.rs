@@ -20,11 +20,13 @@ const DENIALS: [i16; 4] = [29, 30, 31, 53];
 const PASSWORD: &str = "canary-password";
 const LIMIT: Duration = Duration::from_secs(60);
 /// The APIs that deny nothing. ListGroups and ListTransactions filter their results.
-const OPEN: [ApiKey; 6] = [
+const OPEN: [ApiKey; 8] = [
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::DescribeCluster,
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
     ApiKey::ListGroups,
     ApiKey::ListTransactions,
 ];

@@ -28,6 +28,8 @@ open!(OffsetFetchRequest);
 open!(ShareAcknowledgeRequest, ShareGroupDescribeRequest, DescribeShareGroupOffsetsRequest);
 // Their handlers require a broker. The responses have no top-level error code.
 open!(ReadShareGroupStateRequest, WriteShareGroupStateRequest);
+// A client reports only its own metrics. Subscriptions need rights on the cluster's settings.
+open!(GetTelemetrySubscriptionsRequest, PushTelemetryRequest);
 // The registry authorizes each subject. For a forwarded change, the handler requires a broker.
 open!(SchemaRegistryRequest);
 

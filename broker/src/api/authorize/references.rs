@@ -1,10 +1,11 @@
 //! Authorizes settings that name a second resource.
 //!
 //! Brokers write dead letters and validate records with their own rights. So the client that names the topic or the
-//! subject must have the rights that the broker will use for it.
+//! subject must have the rights that the broker will use for it. The sources of dead letters are not known yet,
+//! so [`engine::security::DeadLetterRoute`] checks them at each write.
 
 use engine::group::ClusterView;
-use engine::metadata::Resource;
+use engine::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Resource};
 use wire::acl::Operation::{Describe, Read, Write};
 use wire::acl::ResourceType::{Group, Topic};
 use wire::create_topics::request::CreatableTopic;
@@ -13,14 +14,18 @@ use super::{GROUP_DENIED, TOPIC_DENIED};
 use crate::api::context::RequestContext;
 use crate::registry::{SUBJECT_SUFFIXES, topic_of_subject};
 
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 const SUBJECTS: [&str; 2] = ["klamm.schema.key.subject", "klamm.schema.value.subject"];
 
 /// An error code and its message.
 pub(in crate::api) type Denial = (i16, String);
 
 impl RequestContext {
+    /// The client as the author of settings. `None` if no ACLs apply to it.
+    pub(in crate::api) fn author(&self) -> Option<Author> {
+        let it = self.restricted_principal()?;
+        Some(Author { principal: it.name, alias: it.alias, address: it.address })
+    }
+
     /// Checks the settings of a topic that is to be created.
     pub(in crate::api) fn check_new_topic(&self, topic: &CreatableTopic) -> Result<(), Denial> {
         let settings = topic.configs.iter().map(|it| (&*it.name, it.value.as_deref()));

@@ -173,11 +173,15 @@ macro_rules! alter_configs {
 
             fn changes(&self) -> Vec<String> {
                 each(if self.validate_only { &[] } else { &self.resources[..] }, |it| {
+                    let is_logger = it.resource_type == Resource::BROKER_LOGGER;
                     let settings = each(&it.configs, |$config| {
-                        setting(&$config.name, $operation, $config.value.as_deref())
+                        setting(&$config.name, $operation, $config.value.as_deref(), is_logger)
                     });
-                    let resource = Resource::parse(it.resource_type, &it.resource_name);
-                    let resource = resource.map(|it| format!("{it:?}")).unwrap_or_default();
+                    let resource = match Resource::parse(it.resource_type, &it.resource_name) {
+                        Ok(resource) => format!("{resource:?}"),
+                        Err(_) if is_logger => format!("BrokerLogger({:?})", &*it.resource_name),
+                        Err(_) => String::new(),
+                    };
                     format!("{resource}: {}", settings.join(", "))
                 })
             }
@@ -206,9 +210,10 @@ fn deny_config(
 }
 
 /// Shows a value only if its key is known not to hold a secret.
-fn setting(key: &str, operation: ConfigOperation, value: Option<&str>) -> String {
+fn setting(key: &str, operation: ConfigOperation, value: Option<&str>, is_logger: bool) -> String {
     let mut public = config::rows::topic::rows()
         .chain(config::rows::group::rows())
+        .chain(config::rows::client_metrics::rows())
         .chain(config::rows::broker::rows().filter(|row| !row.is_read_only()));
     let (operator, value) = match (operation, value) {
         (ConfigOperation::Delete, _) | (_, None) => return format!("{key} removed"),
@@ -216,6 +221,6 @@ fn setting(key: &str, operation: ConfigOperation, value: Option<&str>) -> String
         (ConfigOperation::Append, Some(value)) => ("+=", value),
         (ConfigOperation::Subtract, Some(value)) => ("-=", value),
     };
-    let is_public = public.any(|row| row.key == key && !row.is_sensitive());
+    let is_public = is_logger || public.any(|row| row.key == key && !row.is_sensitive());
     format!("{key}{operator}{}", if is_public { value } else { "[hidden]" })
 }

@@ -11,6 +11,8 @@ use crate::net::Reply;
 
 /// From here on, clients read a feature whose least level is 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
+/// A connection does not remember a longer software name or version.
+const SOFTWARE_BYTES_MAX: usize = 255;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -23,10 +25,11 @@ pub(crate) async fn handle(
         return refused(ErrorCode::InvalidRequest);
     }
     if is_named {
-        call.context.client.get_or_init(|| {
-            let (name, version) = (&request.client_software_name, &request.client_software_version);
-            call.logs().metrics.clients.enter(name, version)
-        });
+        let (name, version) = (&*request.client_software_name, &*request.client_software_version);
+        call.context.client.get_or_init(|| call.logs().metrics.clients.enter(name, version));
+        if name.len().max(version.len()) <= SOFTWARE_BYTES_MAX {
+            call.context.software.get_or_init(|| (name.into(), version.into()));
+        }
     }
     // An address may have passed on to another cluster or broker (KIP-1242).
     let is_other_cluster = request.cluster_id.is_some_and(|id| *id != *call.node().cluster_id);
@@ -38,7 +41,7 @@ pub(crate) async fn handle(
     let finalized: Vec<(&str, i16)> = state.image.features().collect();
     let (supported_features, finalized_features) = features(FEATURES, &finalized, call.version);
     ApiVersionsResponse {
-        api_keys: public_keys(),
+        api_keys: public_keys(state.image.subscriptions().next().is_some()),
         supported_features,
         finalized_features,
         // Which state of the cluster they are read from: a client keeps the newest that it was told.
@@ -58,9 +61,15 @@ pub(crate) fn unsupported(call: &RequestContext) -> Reply {
     encode(&response, 0, call.correlation_id)
 }
 
-/// Everything that is served, but for what is Klamm's own.
-fn public_keys() -> Vec<ApiVersion> {
+/// Everything that is served, but for what is Klamm's own. Client metrics are offered only if there is a subscription:
+/// otherwise every client would poll for one, and librdkafka would log about it.
+fn public_keys(has_subscriptions: bool) -> Vec<ApiVersion> {
     let mut keys: Vec<ApiKey> = SERVED.iter().copied().filter(|key| !key.is_private()).collect();
+    if !has_subscriptions {
+        keys.retain(|key| {
+            !matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry)
+        });
+    }
     keys.sort_unstable();
     keys.into_iter().map(told).collect()
 }
@@ -128,7 +137,7 @@ mod tests {
 
     #[test]
     fn private_keys_are_not_advertised_and_keys_ascend() {
-        let keys = public_keys();
+        let keys = public_keys(true);
         assert!(keys.iter().all(|key| key.api_key < 10_000));
         assert!(keys.is_sorted_by(|a, b| a.api_key < b.api_key));
     }

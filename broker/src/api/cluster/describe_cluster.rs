@@ -1,13 +1,15 @@
-//! Answers ApiKey 60, DescribeCluster: the brokers, for those who administer.
+//! Answers ApiKey 60, DescribeCluster: lists the brokers or, on a controller listener, the controllers (KIP-919).
 
-use wire::acl::{CLUSTER_NAME, ResourceType};
+use engine::BrokerId;
+use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 use wire::describe_cluster::response::DescribeClusterBroker;
 use wire::{DescribeClusterRequest, DescribeClusterResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
 use super::super::{number, text};
+use crate::metadata::State;
 
-/// Kafka's codes of what a client believes to talk to.
+/// Kafka's codes of endpoint types.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
@@ -15,27 +17,51 @@ pub(crate) async fn handle(
     call: RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let refused = |code, message: String| DescribeClusterResponse {
+    let refused = |code, message: &str| DescribeClusterResponse {
         error_code: number(code),
         error_message: text(&message),
         ..Default::default()
     };
-    match request.endpoint_type {
-        BROKERS => {}
-        CONTROLLERS => {
-            let message = "requests cannot be addressed to controllers; hint: use --bootstrap-server (bootstrap.servers)".to_owned();
+    let (nodes, controller) = match request.endpoint_type {
+        BROKERS => {
+            (brokers(&call, request.include_fenced_brokers), call.node().advertised_controller())
+        }
+        CONTROLLERS if !is_controller_listener(&call) => {
+            let message = "this is not a controller listener; hint: use --bootstrap-server \
+                           (bootstrap.servers), or a listener in controller.listener.names";
             return refused(ErrorCode::MismatchedEndpointType, message);
         }
+        CONTROLLERS if !call.allows_on_cluster(Operation::Describe) => {
+            let message = "listing controllers needs Describe on the cluster";
+            return refused(ErrorCode::ClusterAuthorizationFailed, message);
+        }
+        CONTROLLERS => controllers(&call).await,
         other => {
             let message = format!("unsupported endpoint type {other}");
-            return refused(ErrorCode::UnsupportedEndpointType, message);
+            return refused(ErrorCode::UnsupportedEndpointType, &message);
         }
+    };
+    DescribeClusterResponse {
+        error_message: None,
+        endpoint_type: request.endpoint_type,
+        cluster_id: Str::from(&*call.node().cluster_id),
+        controller_id: controller.0,
+        brokers: nodes,
+        cluster_authorized_operations: call.authorized_operations(
+            request.include_cluster_authorized_operations,
+            ResourceType::Cluster,
+            CLUSTER_NAME,
+        ),
+        ..Default::default()
     }
+}
+
+fn brokers(call: &RequestContext, include_fenced: bool) -> Vec<DescribeClusterBroker> {
     let state = call.state();
     let brokers = state
         .image
         .brokers()
-        .filter(|(_, broker)| request.include_fenced_brokers || !broker.fenced)
+        .filter(|(_, broker)| include_fenced || !broker.fenced)
         .filter(|(_, broker)| !broker.is_controller_only);
     let brokers = brokers.filter_map(|(id, broker)| {
         let (host, port) = call.address_of(broker)?;
@@ -48,16 +74,53 @@ pub(crate) async fn handle(
             ..Default::default()
         })
     });
-    DescribeClusterResponse {
-        error_message: None,
-        cluster_id: Str::from(&*call.node().cluster_id),
-        controller_id: call.node().advertised_controller().0,
-        brokers: brokers.collect(),
-        cluster_authorized_operations: call.authorized_operations(
-            request.include_cluster_authorized_operations,
-            ResourceType::Cluster,
-            CLUSTER_NAME,
-        ),
-        ..Default::default()
+    brokers.collect()
+}
+
+/// Whether the listener is named as a controller listener, or is this node's address as a voter.
+fn is_controller_listener(call: &RequestContext) -> bool {
+    let (state, name) = (call.state(), &*call.context.listener);
+    let own = &state.settings.broker;
+    let voter = own.controller_quorum_voters.iter().find(|it| it.id == own.node_id);
+    let mut listeners = own.listeners.iter().chain(own.advertised());
+    own.is_controllers(name)
+        || own.is_controller_only()
+        || voter.is_some_and(|voter| listeners.any(|it| it.name == name && it.port == voter.port))
+}
+
+/// The voters, and the one that should get requests for the active controller.
+async fn controllers(call: &RequestContext) -> (Vec<DescribeClusterBroker>, BrokerId) {
+    let voters = call.controller().quorum.progress().await.map(|it| it.voters).unwrap_or_default();
+    let state = call.state();
+    let nodes = voters.iter().filter_map(|voter| {
+        let (host, port) = controller_address(call, &state, voter.id)?;
+        Some(DescribeClusterBroker {
+            broker_id: voter.id.0,
+            host: host.into(),
+            port: port.into(),
+            ..Default::default()
+        })
+    });
+    let nodes: Vec<_> = nodes.collect();
+    // Every node forwards requests, so any will do if the active controller is not listed.
+    let preferred = [call.node().leadership().leader, Some(call.node().id)];
+    let listed = || nodes.iter().map(|it| BrokerId(it.broker_id));
+    let active = preferred.into_iter().flatten().find(|id| listed().any(|it| it == *id));
+    let active = active.or(listed().next()).unwrap_or(BrokerId(-1));
+    (nodes, active)
+}
+
+/// Files written for Kafka often leave the controller listener out of `advertised.listeners`.
+fn controller_address(call: &RequestContext, state: &State, id: BrokerId) -> Option<(String, u16)> {
+    let (own, name) = (&state.settings.broker, &*call.context.listener);
+    let registered = state.image.broker(id).map_or(&[][..], |it| &it.listeners[..]);
+    if let Some(listener) = registered.iter().find(|it| it.name == name) {
+        return Some((listener.host.clone(), listener.port));
     }
+    if let Some(voter) = own.controller_quorum_voters.iter().find(|it| it.id == id.0) {
+        return Some((voter.host.clone(), voter.port));
+    }
+    let bound = own.listeners.iter().find(|it| it.name == name && id == call.node().id)?;
+    let is_wildcard = matches!(&*bound.host, "" | "0.0.0.0" | "::");
+    Some((if is_wildcard { &registered.first()?.host } else { &bound.host }.clone(), bound.port))
 }

@@ -7,11 +7,11 @@ use wire::{ErrorCode, ListConfigResourcesRequest, ListConfigResourcesResponse, S
 use super::super::context::RequestContext;
 use super::super::number;
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const BROKER_LOGGER: i8 = 8;
-const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
+const TOPIC: i8 = Resource::TOPIC;
+const BROKER: i8 = Resource::BROKER;
+const BROKER_LOGGER: i8 = Resource::BROKER_LOGGER;
+const CLIENT_METRICS: i8 = Resource::CLIENT_METRICS;
+const GROUP: i8 = Resource::GROUP;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -30,12 +30,13 @@ pub(crate) async fn handle(
         .image
         .live_brokers()
         .flat_map(|(id, _)| [BROKER, BROKER_LOGGER].map(|kind| (kind, Str::from(id.to_string()))));
-    let groups = state.image.configured().filter_map(|resource| match resource {
+    let configured = state.image.configured().filter_map(|resource| match resource {
         Resource::Group(name) => Some((GROUP, Str::from(&**name))),
+        Resource::ClientMetrics(name) => Some((CLIENT_METRICS, Str::from(&**name))),
         _ => None,
     });
     let resources =
-        topics.chain(brokers).chain(groups).filter(|(kind, _)| types.contains(kind)).map(
+        topics.chain(brokers).chain(configured).filter(|(kind, _)| types.contains(kind)).map(
             |(resource_type, resource_name)| ConfigResource {
                 resource_name,
                 resource_type,

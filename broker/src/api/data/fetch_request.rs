@@ -11,7 +11,7 @@ use wire::visit::fetch::Fetch;
 
 use super::super::Body;
 use super::super::context::RequestContext;
-use crate::log_reader::Reader;
+use crate::log_reader::{DEBUGGING_REPLICA_ID, Reader};
 
 /// From here on consumers say where they are, and may be sent to followers (KIP-392).
 const RACKS_SINCE: i16 = 11;
@@ -58,6 +58,7 @@ pub(super) fn read_request(
                     .get(&request.session_id)
                     .map_or_else(Arc::default, Arc::clone),
             },
+            DEBUGGING_REPLICA_ID => Reader::Debugging,
             _ => Reader::Consumer {
                 committed: request.isolation_level == 1,
                 rack: (call.version >= RACKS_SINCE).then(|| request.rack_id.into()),

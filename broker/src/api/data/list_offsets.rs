@@ -20,7 +20,7 @@ use super::super::number;
 use super::owners::ask_owners;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::log_reader::refusal;
+use crate::log_reader::{DEBUGGING_REPLICA_ID, far_refusal, is_readable_follower, refusal};
 use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
 use crate::tier;
@@ -73,6 +73,8 @@ pub(super) enum Visible {
     Watermark,
     Stable,
     End,
+    /// The end of this replica, which may be a follower.
+    ReplicaEnd,
 }
 
 impl Visible {
@@ -80,6 +82,7 @@ impl Visible {
         match (request.replica_id, request.isolation_level) {
             (-1, 1) => Self::Stable,
             (-1, _) => Self::Watermark,
+            (DEBUGGING_REPLICA_ID, _) => Self::ReplicaEnd,
             _ => Self::End,
         }
     }
@@ -185,17 +188,21 @@ pub(super) async fn look_up(
 fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Result<Found, ErrorCode> {
     let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
+    let on_follower =
+        matches!(ask.visible, Visible::ReplicaEnd) && is_readable_follower(&partition);
+    let refusal = if on_follower { far_refusal } else { refusal };
     if let Some(code) = refusal(replicas, &partition, ask.current_leader_epoch) {
         return Err(code);
     }
     // The watermark of an earlier leader may be ahead of what is known here (KIP-207).
-    let is_whole = matches!(ask.visible, Visible::End) || partition.knows_watermark();
+    let is_whole =
+        matches!(ask.visible, Visible::End | Visible::ReplicaEnd) || partition.knows_watermark();
     let epoch = partition.settings.place.leader_epoch;
     let (log, state) = (&partition.log, partition.log.state());
     let visible_end = match ask.visible {
         Visible::Watermark => state.high_watermark(),
         Visible::Stable => log.last_stable_offset(),
-        Visible::End => state.end(),
+        Visible::End | Visible::ReplicaEnd => state.end(),
     };
     Ok(match ask.question {
         Question::Latest if !is_whole => return Err(ErrorCode::OffsetNotAvailable),

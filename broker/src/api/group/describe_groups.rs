@@ -31,7 +31,7 @@ pub(crate) async fn handle(
         let seen = look(call.shard(), &group_id, move |groups| groups.describe(&asked)).await;
         let mut described = match seen {
             Ok(Some(description)) => describe(description),
-            Ok(None) => missing(call.version),
+            Ok(None) => missing(&group_id, call.version),
             Err(unavailable) => {
                 DescribedGroup { error_code: number(unavailable.code()), ..empty() }
             }
@@ -52,14 +52,14 @@ fn empty() -> DescribedGroup {
     DescribedGroup { error_message: None, ..Default::default() }
 }
 
-fn missing(version: i16) -> DescribedGroup {
+fn missing(group_id: &str, version: i16) -> DescribedGroup {
     let dead = DescribedGroup { group_state: Str::from_static("Dead"), ..empty() };
     if version < NOT_FOUND_SINCE {
         return dead;
     }
     DescribedGroup {
         error_code: number(ErrorCode::GroupIdNotFound),
-        error_message: Some(Str::from_static("the group does not exist")),
+        error_message: Some(format!("Group {group_id} not found.").into()),
         ..dead
     }
 }
@@ -93,9 +93,9 @@ mod tests {
     #[test]
     fn a_group_that_does_not_exist_is_dead_and_from_version_6_on_an_error() {
         for (version, error_code, has_message) in [(0, 0, false), (5, 0, false), (6, 69, true)] {
-            let group = missing(version);
+            let group = missing("g", version);
             assert_eq!((group.error_code, &*group.group_state), (error_code, "Dead"));
-            assert_eq!(group.error_message.is_some(), has_message);
+            assert_eq!(group.error_message.as_deref(), has_message.then_some("Group g not found."));
         }
     }
 }

@@ -64,7 +64,7 @@ pub(super) async fn describe_each<T: Send + 'static>(
             }
             Ok(None) => Err(Failure(
                 number(ErrorCode::GroupIdNotFound),
-                text(&"the group does not exist or has another type"),
+                text(&format_args!("Group {id} not found, or it has another type.")),
             )),
             Err(error) => Err(error.into()),
         };

@@ -25,8 +25,11 @@ pub(crate) async fn handle(
         }
     }
     let resources: Vec<Resource> = asked.iter().map(|one| one.resource.clone()).collect();
-    let validate_only = request.validate_only;
-    let decided = call.controller().control.decide(move |c| c.alter_configs(asked, validate_only));
+    let (validate_only, author) = (request.validate_only, call.author());
+    let decided = call
+        .controller()
+        .control
+        .decide(move |c| c.with_author(c.alter_configs(asked, validate_only), author.as_ref()));
     match decided.await {
         Ok(results) => {
             if !validate_only {

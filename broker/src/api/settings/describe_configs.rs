@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use config::Described;
+use config::{Described, Settings};
 use engine::metadata::{Resource, check_topic_name};
 use wire::describe_configs::request::DescribeConfigsResource;
 use wire::describe_configs::response::{
@@ -12,7 +12,8 @@ use wire::{DescribeConfigsRequest, DescribeConfigsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
 use super::super::number;
-use super::resource::{self, BROKER_LOGGER, CLIENT_METRICS, Refusal};
+use super::loggers;
+use super::resource::{self, Refusal};
 use crate::metadata::State;
 
 /// What a client wants to see of each setting.
@@ -37,8 +38,12 @@ pub(crate) async fn handle(
         seen.insert(resource.map_err(|_| (asked.resource_type, asked.resource_name.clone())))
     };
     let results = request.resources.into_iter().filter(is_new).map(|asked| {
-        let described = describe(&call, &state, &asked);
-        answer(asked, described, detail)
+        let described = match asked.resource_type {
+            Resource::BROKER_LOGGER => loggers::describe(&call, &asked.resource_name),
+            _ => describe(&call, &state, &asked)
+                .map(|all| all.into_iter().map(|it| describe_setting(it, detail)).collect()),
+        };
+        answer(asked, described)
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
@@ -49,15 +54,6 @@ fn describe(
     asked: &DescribeConfigsResource,
 ) -> Result<Vec<Described>, Refusal> {
     let (node, name) = (call.node().id, &asked.resource_name);
-    match asked.resource_type {
-        // Neither has anything to show: levels are not set by logger, metrics are not pushed yet.
-        BROKER_LOGGER => {
-            resource::read_known(Resource::BROKER, name, node)?;
-            return Ok(Vec::new());
-        }
-        CLIENT_METRICS if !name.is_empty() => return Ok(Vec::new()),
-        _ => {}
-    }
     let resource = resource::read_known(asked.resource_type, name, node)?;
     let overrides = state.image.config(&resource);
     Ok(match resource {
@@ -72,14 +68,14 @@ fn describe(
         }
         Resource::Broker(_) => state.settings.describe_broker(),
         Resource::AllBrokers => state.settings.describe_all_brokers(),
-        Resource::Group(_) => state.settings.describe_group(&overrides),
+        Resource::Group(_) | Resource::GroupAuthors(_) => state.settings.describe_group(&overrides),
+        Resource::ClientMetrics(_) => Settings::describe_subscription(&overrides),
     })
 }
 
 fn answer(
     asked: DescribeConfigsResource,
-    described: Result<Vec<Described>, Refusal>,
-    detail: Detail,
+    described: Result<Vec<DescribeConfigsResourceResult>, Refusal>,
 ) -> DescribeConfigsResult {
     let (code, error_message, settings) = match described {
         Ok(settings) => (ErrorCode::None, None, settings),
@@ -87,10 +83,10 @@ fn answer(
     };
     // An empty list of keys asks for all, as no list does.
     let keys = asked.configuration_keys.filter(|keys| !keys.is_empty());
-    let is_wanted = |setting: &Described| {
-        keys.as_ref().is_none_or(|keys| keys.iter().any(|key| *key == setting.key))
+    let is_wanted = |setting: &DescribeConfigsResourceResult| {
+        keys.as_ref().is_none_or(|keys| keys.contains(&setting.name))
     };
-    let configs = settings.into_iter().filter(is_wanted).map(|one| describe_setting(one, detail));
+    let configs = settings.into_iter().filter(is_wanted);
     DescribeConfigsResult {
         error_code: number(code),
         error_message,

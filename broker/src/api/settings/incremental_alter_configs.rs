@@ -7,6 +7,7 @@ use wire::{ErrorCode, IncrementalAlterConfigsRequest, IncrementalAlterConfigsRes
 
 use super::super::context::RequestContext;
 use super::super::number;
+use super::loggers;
 use super::resource::{self, Refusal};
 use crate::controller::settle;
 
@@ -14,6 +15,16 @@ pub(crate) async fn handle(
     call: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    if loggers::has_only_loggers(&request) {
+        let responses = request.resources.iter().map(|it| {
+            let refusal = loggers::alter(&call, it, request.validate_only).err();
+            answer(it.resource_type, &it.resource_name, refusal)
+        });
+        return IncrementalAlterConfigsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        };
+    }
     let mut asked = Vec::new();
     let mut responses = Vec::new();
     for one in &request.resources {
@@ -29,11 +40,11 @@ pub(crate) async fn handle(
     let resources: Vec<Resource> = asked.iter().map(|one| one.resource.clone()).collect();
     let mut changes = asked.iter().flat_map(|one| &one.changes);
     let changes_min_isr = changes.any(|change| change.key == resource::MIN_ISR);
-    let validate_only = request.validate_only;
+    let (validate_only, author) = (request.validate_only, call.author());
     let decided = call
         .controller()
         .control
-        .decide(move |c| c.incremental_alter_configs(asked, validate_only));
+        .decide(move |c| c.incremental_alter_configs_as(asked, validate_only, author.as_ref()));
     match decided.await {
         Ok(results) => {
             if changes_min_isr && !validate_only {

@@ -7,16 +7,15 @@ use wire::ErrorCode;
 use crate::errors::KafkaCode;
 use crate::metadata::CommitError;
 
-/// Kafka's codes of resources that have no settings here.
-pub(super) const CLIENT_METRICS: i8 = 16;
-/// Loggers, by the broker that they are on.
-pub(super) const BROKER_LOGGER: i8 = 8;
-
 /// A code and what to say with it.
 pub(super) type Refusal = (ErrorCode, String);
 
 /// Reads type and name of what is to be changed: the controller answers for all brokers.
 pub(super) fn read(code: i8, name: &str) -> Result<Resource, Refusal> {
+    if code == Resource::BROKER_LOGGER {
+        let why = "loggers need an IncrementalAlterConfigs request without other resources";
+        return Err((ErrorCode::InvalidRequest, why.to_owned()));
+    }
     Resource::parse(code, name).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))
 }
 
@@ -49,7 +48,7 @@ mod tests {
     use engine::BrokerId;
     use engine::metadata::Resource;
 
-    use super::{BROKER_LOGGER, CLIENT_METRICS, read, read_known};
+    use super::{read, read_known};
 
     #[test]
     fn a_broker_answers_for_itself_and_for_all_and_the_controller_for_every_broker() {
@@ -69,8 +68,8 @@ mod tests {
         for (code, name) in [
             (0, "x"),
             (1, "x"),
-            (BROKER_LOGGER, "0"),
-            (CLIENT_METRICS, "x"),
+            (Resource::BROKER_LOGGER, "0"),
+            (Resource::CLIENT_METRICS, ""),
             (Resource::TOPIC, ""),
             (Resource::GROUP, ""),
             (99, "x"),

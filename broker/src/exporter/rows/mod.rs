@@ -9,6 +9,7 @@ macro_rules! metrics {
 }
 
 mod bucket;
+mod client_metrics;
 mod cluster;
 mod groups;
 mod process;
@@ -46,6 +47,7 @@ pub(super) const SECTIONS: &[Section<Scrape>] = &[
     Section { title: "Share groups", rows: share::ROWS },
     Section { title: "Transactions", rows: transactions::ROWS },
     Section { title: "Schemas", rows: schemas::ROWS },
+    Section { title: "Client metrics", rows: client_metrics::ROWS },
     Section { title: "Storage", rows: storage::ROWS },
     Section { title: "Bucket", rows: bucket::ROWS },
     Section { title: "Process", rows: process::ROWS },

@@ -24,6 +24,11 @@ metrics! {
         to.value(seen.exporter.metrics.sum(|it| it.share.dead_lettered.get()));
     };
 
+    /// Dead letters that were written without the requested copy, because ACLs did not allow it.
+    Counter share_dead_letter_copies_withheld_total() = |seen, to| {
+        to.value(seen.exporter.metrics.sum(|it| it.share.copies_withheld.get()));
+    };
+
     /// Records that were rejected or reached the delivery limit in a group without a dead-letter
     /// topic, and pending dead letters that were deleted with their group or topic.
     Counter share_discarded_records_total() = |seen, to| {

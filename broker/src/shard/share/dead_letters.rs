@@ -12,6 +12,7 @@ use bytes::BytesMut;
 use engine::Offset;
 use engine::group::ClusterView;
 use engine::metadata::{Resource, SHARE_VERSION, is_internal};
+use engine::security::{DeadLetterAccess, DeadLetterRoute};
 use engine::share::{CLOSE_EPOCH, DeadLetters, OPEN_EPOCH, PendingRange, ShareError};
 use wire::create_topics::request::{CreatableTopic, CreatableTopicConfig};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
@@ -39,13 +40,14 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(15);
 pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallible {
     let (clock, failing_since) =
         (&shard.replicas.node.world.clock, &partition.dead_letters_failing_since);
-    let mut warn_at = Duration::ZERO;
+    let (mut warn_at, mut warn_of_copies_at) = (Duration::ZERO, Duration::ZERO);
     loop {
         if partition.state.borrow().archiving().next().is_none() {
             partition.dead_letters_due.notified().await;
             continue;
         }
-        let Err(error) = Box::pin(write_batch(shard, partition)).await else {
+        let Err(error) = Box::pin(write_batch(shard, partition, &mut warn_of_copies_at)).await
+        else {
             failing_since.set(None);
             continue;
         };
@@ -62,19 +64,45 @@ pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallib
     }
 }
 
-async fn write_batch(shard: &Rc<Shard>, partition: &LedPartition) -> Result<(), ShareError> {
+async fn write_batch(
+    shard: &Rc<Shard>,
+    partition: &LedPartition,
+    warn_at: &mut Duration,
+) -> Result<(), ShareError> {
     let (node, counts) = (&shard.replicas.node, &shard.replicas.counts().share);
     let ranges: Vec<_> = partition.state.borrow().archiving().collect();
     partition.stored().await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-    let settings = node.state().group_settings(&partition.group);
+    let cluster = node.state();
+    let settings = cluster.group_settings(&partition.group);
     if settings.dead_letter_topic.is_empty() {
         counts.discarded.add(partition.change(|state| state.archived(&ranges, Offset::MAX)));
         return Ok(());
     }
+    let source = cluster.image.topic_by_id(partition.id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+    let route = DeadLetterRoute {
+        group: &partition.group,
+        source: &source.name,
+        destination: &settings.dead_letter_topic,
+        copies: settings.dead_letter_copy_record,
+    };
+    let is_withheld = match route.access(&cluster.image, &node.security.config) {
+        DeadLetterAccess::Allowed => false,
+        DeadLetterAccess::Denied(reason) => {
+            return Err(ShareError::new(ErrorCode::TopicAuthorizationFailed, reason));
+        }
+        DeadLetterAccess::WithoutCopy(reason) => {
+            let now = node.world.clock.tick();
+            if now >= *warn_at {
+                *warn_at = now + WARNING_INTERVAL;
+                tracing::warn!(group = ?partition.group, reason, "writing dead letters without copies");
+            }
+            true
+        }
+    };
     let (target, max_bytes) = destination(shard, &settings.dead_letter_topic, partition.id).await?;
 
     // The topic's codec can make a batch larger than it was built. Then the first record goes alone, and finally without its copy.
-    let (copies, after_first) = (settings.dead_letter_copy_record, ranges[0].offsets.start + 1);
+    let (copies, after_first) = (route.copies && !is_withheld, ranges[0].offsets.start + 1);
     let mut result = Ok(Offset::MAX);
     for (copies, limit) in [(copies, Offset::MAX), (copies, after_first), (false, after_first)] {
         let (batch, end) = build(shard, partition, &ranges, copies, limit, max_bytes).await?;
@@ -85,7 +113,11 @@ async fn write_batch(shard: &Rc<Shard>, partition: &LedPartition) -> Result<(), 
         }
     }
     let end = result?;
-    counts.dead_lettered.add(partition.change(|state| state.archived(&ranges, end)));
+    let written = partition.change(|state| state.archived(&ranges, end));
+    counts.dead_lettered.add(written);
+    if is_withheld {
+        counts.copies_withheld.add(written);
+    }
     Ok(())
 }
 

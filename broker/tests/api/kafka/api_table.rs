@@ -36,6 +36,8 @@ const KIPS: &[(&str, ApiKey, i16)] = &[
 #[expect(clippy::disallowed_methods, reason = "the test writes a file of the repository")]
 fn the_api_table_in_the_docs_is_current() {
     with_broker(async |peer| {
+        // The client metrics APIs are advertised once there is a subscription.
+        crate::client_metrics::set(peer, "metrics", Some("*")).await;
         let served = peer.ask(ApiVersionsRequest::default(), 0).await.api_keys;
         let find = |key: ApiKey| served.iter().find(|it| it.api_key == key.number());
         let mut table = String::from("| Key | API | Versions |\n| --- | --- | --- |\n");

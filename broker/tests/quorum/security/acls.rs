@@ -121,3 +121,26 @@ fn a_client_cannot_act_as_a_follower_even_without_an_authorizer() {
         assert_eq!(response.responses[0].partitions[0].error_code, 29);
     });
 }
+
+#[test]
+fn subscriptions_and_loggers_need_rights_on_the_cluster() {
+    run_with(6409, &SASL, async |cluster| {
+        cluster.settle().await;
+        let user = app(cluster, 1).await;
+        let subscribe = async || references::alter(&user, (16, "all"), 0, "metrics", "*").await;
+        assert_eq!(subscribe().await, 31);
+        assert_eq!(references::alter(&user, (8, "1"), 0, "root", "OFF").await, 31);
+        let admin = Admin::new(client::Cluster::new(
+            cluster.client.clone(),
+            client::ClusterOptions {
+                bootstrap: vec![user.address().to_owned()],
+                security: password(cluster, "SCRAM-SHA-256", "app", "secret"),
+                ..Default::default()
+            },
+        ));
+        assert!(!admin.may_describe_cluster().await.unwrap());
+        allow(cluster, Operation::All, ResourceType::Cluster, "kafka-cluster").await;
+        assert_eq!(subscribe().await, 0);
+        assert!(admin.may_describe_cluster().await.unwrap());
+    });
+}

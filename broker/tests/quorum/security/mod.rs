@@ -10,7 +10,7 @@ mod limits;
 mod oauth;
 mod passwords;
 mod quotas;
-mod references;
+pub(crate) mod references;
 mod tls;
 
 use std::path::Path;
@@ -102,7 +102,7 @@ pub(crate) async fn set_password(cluster: &Cluster, user: &str, hash: Hash, pass
 }
 
 /// Creates the user `app`, and connects as that user.
-async fn app(cluster: &Cluster, id: i32) -> Connection {
+pub(crate) async fn app(cluster: &Cluster, id: i32) -> Connection {
     set_password(cluster, "app", Hash::Sha256, "secret").await;
     connect(cluster, id, &password(cluster, "SCRAM-SHA-256", "app", "secret")).await.unwrap()
 }

@@ -190,3 +190,29 @@ fn a_user_who_deletes_its_own_credential_gets_the_response_and_nothing_more() {
         assert_eq!(visible(&connection).await, None);
     });
 }
+
+#[test]
+fn brokers_replace_their_connections_before_the_sessions_expire() {
+    let jaas = "ScramLoginModule required username=b password=p;";
+    let settings = [
+        LISTENERS,
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CLIENT:SASL_PLAINTEXT"),
+        ("inter.broker.listener.name", "CLIENT"),
+        ("controller.quorum.voters", "1@{address-1}:9093,2@{address-2}:9093,3@{address-3}:9093"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
+        ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256"),
+        ("listener.name.client.scram-sha-256.sasl.jaas.config", jaas),
+        ("connections.max.reauth.ms", "5000"),
+        ("klamm.http.listener", "{address}:9644"),
+    ];
+    run_with(6408, &settings, async |cluster| {
+        cluster.settle().await;
+        crate::topics::create_on(cluster, 1, "orders", &NODES).await;
+        pause(cluster, 12).await;
+        for id in NODES {
+            let page = cluster.metrics(id).await;
+            let refused = page.lines().find(|it| it.contains("bad_request")).unwrap();
+            assert!(refused.ends_with(" 0"), "{refused}");
+        }
+    });
+}

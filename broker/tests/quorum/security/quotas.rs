@@ -68,3 +68,39 @@ fn new_connections_are_limited_by_address_and_by_user() {
         }
     });
 }
+
+#[test]
+fn a_client_id_that_resembles_a_broker_s_is_not_exempt() {
+    run_with(6406, &[], async |cluster| {
+        cluster.settle().await;
+        crate::topics::create_on(cluster, 1, "orders", &NODES).await;
+        set_default(cluster, "client-id", "producer_byte_rate", Some(1000.0)).await;
+        let host = cluster.host(1).address().to_string();
+        for (client_id, is_exempt) in
+            [("replica-1-sync", false), ("broker-7", false), ("broker-2-share", true)]
+        {
+            let connection =
+                Connection::open(&cluster.client, &host, 9092, client_id).await.unwrap();
+            let response =
+                connection.ask_at(&produce_request("orders", 5000), 12, TIMEOUT).await.unwrap();
+            assert_eq!(response.throttle_time_ms == 0, is_exempt, "{client_id}");
+        }
+    });
+}
+
+#[test]
+fn the_unsupported_mutation_quota_can_be_removed_but_not_set() {
+    run_with(6407, &[], async |cluster| {
+        cluster.settle().await;
+        let (admin, entity) = (Admin::new(cluster.clients()), [("user".into(), None)].into());
+        for (rate, is_accepted) in [(Some(1.0), false), (None, true)] {
+            let changes = [("controller_mutation_rate", rate), ("producer_byte_rate", Some(9.0))];
+            assert_eq!(admin.alter_quotas(&entity, &changes).await.is_ok(), is_accepted);
+        }
+        pause(cluster, 1).await;
+        assert_eq!(
+            admin.describe_quotas(&entity).await.unwrap()[&entity]["producer_byte_rate"],
+            9.0
+        );
+    });
+}

@@ -12,7 +12,7 @@ const GROUP: i8 = 32;
 const TOPIC: i8 = 2;
 
 /// Returns the error code.
-pub(super) async fn alter(
+pub(crate) async fn alter(
     connection: &Connection,
     (resource_type, name): (i8, &str),
     config_operation: i8,

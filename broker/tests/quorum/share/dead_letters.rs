@@ -4,13 +4,13 @@ use client::{Consumer, TopicPartition};
 
 use super::*;
 
-const DLQ: &str = "dlq.workers";
-const COPY: [(&str, &str); 2] = [
+pub(super) const DLQ: &str = "dlq.workers";
+pub(super) const COPY: [(&str, &str); 2] = [
     ("errors.deadletterqueue.topic.name", DLQ),
     ("errors.deadletterqueue.copy.record.enable", "true"),
 ];
 
-async fn dead_letters(cluster: &Cluster) -> Vec<ConsumedRecord> {
+pub(super) async fn dead_letters(cluster: &Cluster) -> Vec<ConsumedRecord> {
     let mut consumer = Consumer::new(cluster.clients(), Default::default());
     consumer.seek(TopicPartition::new(DLQ, 0), 0);
     consumer.poll().await.expect("the topic exists")

@@ -1,5 +1,6 @@
 //! Share groups on three brokers, in simulated time.
 
+mod access;
 mod dead_letters;
 mod delivery;
 mod logs;

@@ -719,6 +719,7 @@ pub fn rows() -> impl Iterator<Item = &'static Setting> {
         .chain(crate::GroupCoordinatorConfig::ROWS)
         .chain(group_coordinator::DEFAULTS)
         .chain(group_coordinator::BOUNDS)
+        .chain(crate::TelemetryConfig::ROWS)
         .chain(known::CONSTRUCTION)
         .chain(known::LATER)
         .chain(known::BOUNDS)

@@ -11,7 +11,7 @@ use crate::ids::BrokerId;
 
 use super::controller::{Controller, Decision};
 use super::image::{Broker, Image};
-use super::record::Record;
+use super::record::{Record, Resource};
 
 /// The feature whose level says which records the metadata log may hold: Klamm's counterpart of Kafka's
 /// `metadata.version`, whose levels stand for Kafka's own records.
@@ -41,6 +41,8 @@ pub(super) const LEVEL_OF_TIERS: i16 = 3;
 pub(super) const LEVEL_OF_SECURITY: i16 = 4;
 /// [`Record::Partition`] with a last known ELR or truncations.
 pub(super) const LEVEL_OF_RECOVERY: i16 = 5;
+/// [`Record::Config`] of a client metrics subscription, or of the authors of a group's settings.
+pub(super) const LEVEL_OF_ADDED_RESOURCES: i16 = 5;
 
 /// A feature that this build knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -371,6 +373,18 @@ impl Controller<'_> {
         let mut lost: Vec<_> = all.filter(|(_, end)| end.level() > level).collect();
         if level < LEVEL_OF_RECOVERY {
             lost.extend(self.without_recovery_state());
+        }
+        for resource in self.image.configured().filter(|it| it.level() > level) {
+            let what = match resource {
+                Resource::ClientMetrics(name) => {
+                    format!("client metrics subscription {name} exists")
+                }
+                _ => format!("the dead letters of group {} use a user's rights", resource.name()),
+            };
+            lost.extend(self.image.config(resource).keys().map(|key| {
+                let (resource, key) = (resource.clone(), key.as_str().into());
+                (what.clone(), Record::Config { resource, key, value: None })
+            }));
         }
         lost
     }

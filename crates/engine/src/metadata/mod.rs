@@ -40,8 +40,8 @@ pub use brokers::{
 };
 pub use codec::DecodeRecordError;
 pub use configs::{
-    AlterConfigs, AlterConfigsError, AlterConfigsReply, ConfigChange, ConfigOperation,
-    IncrementalAlterConfigs,
+    AlterConfigs, AlterConfigsError, AlterConfigsReply, Author, ConfigChange, ConfigOperation,
+    DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, IncrementalAlterConfigs,
 };
 pub use controller::{Controller, Decision};
 pub use features::{

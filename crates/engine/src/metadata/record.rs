@@ -10,7 +10,8 @@ use crate::security::SecurityRecord;
 use crate::tier::Tier;
 
 use super::features::{
-    LEVEL_OF_RECOVERY, LEVEL_OF_SECURITY, LEVEL_OF_THE_FIRST, LEVEL_OF_TIERS, LEVEL_OF_UPKEEP,
+    LEVEL_OF_ADDED_RESOURCES, LEVEL_OF_RECOVERY, LEVEL_OF_SECURITY, LEVEL_OF_THE_FIRST,
+    LEVEL_OF_TIERS, LEVEL_OF_UPKEEP,
 };
 use super::image::{Broker, Drain, Lease, Partition};
 use super::lives::Life;
@@ -165,6 +166,7 @@ impl Record {
         match self {
             Self::Tier { .. } | Self::Remnant { .. } | Self::Life { .. } => LEVEL_OF_TIERS,
             Self::Security(_) => LEVEL_OF_SECURITY,
+            Self::Config { resource, .. } => resource.level(),
             Self::Partition { partition, .. } if partition.has_recovery_state() => {
                 LEVEL_OF_RECOVERY
             }
@@ -180,7 +182,6 @@ impl Record {
             | Self::Partition { .. }
             | Self::RemoveTopic { .. }
             | Self::ClaimTopic { .. }
-            | Self::Config { .. }
             | Self::ProducerIds { .. } => LEVEL_OF_THE_FIRST,
         }
     }
@@ -200,6 +201,7 @@ impl Record {
             Self::Partition { topic_id, .. } | Self::ClaimTopic { topic_id, .. } => {
                 Some(Subject::Topic(*topic_id))
             }
+            Self::Config { resource: Resource::GroupAuthors(_), .. } => None,
             Self::Config { resource, .. } => Some(Subject::Settings(resource.clone())),
             Self::BrokerEpochs { .. }
             | Self::ProducerIds { .. }
@@ -222,12 +224,16 @@ pub enum Resource {
     AllBrokers,
     /// A group, by id.
     Group(Arc<str>),
+    /// A client metrics subscription, by name.
+    ClientMetrics(Arc<str>),
+    /// The users who set a group's dead-letter settings. Only the controller writes it, and no request can name it.
+    GroupAuthors(Arc<str>),
 }
 
 /// Why a type and a name are no [`Resource`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResourceError {
-    /// Loggers and client metrics have no settings here.
+    /// The metadata holds no settings of this type.
     #[error("unsupported config resource type {0}")]
     Type(i8),
     /// A broker is named by its id.
@@ -243,15 +249,22 @@ impl Resource {
     pub const TOPIC: i8 = 2;
     /// Kafka's code of brokers.
     pub const BROKER: i8 = 4;
+    /// Kafka's code of a broker's loggers, which are not stored.
+    pub const BROKER_LOGGER: i8 = 8;
+    /// Kafka's code of client metrics subscriptions.
+    pub const CLIENT_METRICS: i8 = 16;
     /// Kafka's code of groups.
     pub const GROUP: i8 = 32;
 
     /// Reads the type and the name of a request.
     pub fn parse(code: i8, name: &str) -> Result<Self, ResourceError> {
         match code {
-            Self::TOPIC | Self::GROUP if name.is_empty() => Err(ResourceError::Unnamed),
+            Self::TOPIC | Self::GROUP | Self::CLIENT_METRICS if name.is_empty() => {
+                Err(ResourceError::Unnamed)
+            }
             Self::TOPIC => Ok(Self::Topic(name.into())),
             Self::GROUP => Ok(Self::Group(name.into())),
+            Self::CLIENT_METRICS => Ok(Self::ClientMetrics(name.into())),
             Self::BROKER if name.is_empty() => Ok(Self::AllBrokers),
             Self::BROKER => match name.parse() {
                 Ok(id) if id >= 0 => Ok(Self::Broker(BrokerId(id))),
@@ -266,14 +279,28 @@ impl Resource {
         match self {
             Self::Topic(_) => Self::TOPIC,
             Self::Broker(_) | Self::AllBrokers => Self::BROKER,
-            Self::Group(_) => Self::GROUP,
+            Self::Group(_) | Self::GroupAuthors(_) => Self::GROUP,
+            Self::ClientMetrics(_) => Self::CLIENT_METRICS,
+        }
+    }
+
+    /// The metadata level that its settings need.
+    pub(super) fn level(&self) -> i16 {
+        match self {
+            Self::Topic(_) | Self::Broker(_) | Self::AllBrokers | Self::Group(_) => {
+                LEVEL_OF_THE_FIRST
+            }
+            Self::ClientMetrics(_) | Self::GroupAuthors(_) => LEVEL_OF_ADDED_RESOURCES,
         }
     }
 
     /// Its name in a response.
     pub fn name(&self) -> String {
         match self {
-            Self::Topic(name) | Self::Group(name) => name.to_string(),
+            Self::Topic(name)
+            | Self::Group(name)
+            | Self::ClientMetrics(name)
+            | Self::GroupAuthors(name) => name.to_string(),
             Self::Broker(id) => id.to_string(),
             Self::AllBrokers => String::new(),
         }

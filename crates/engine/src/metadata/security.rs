@@ -147,6 +147,10 @@ impl Controller<'_> {
             require(seen.insert(entity.clone()), "the entity is repeated")?;
             let mut rates = BTreeMap::new();
             for (key, value) in values {
+                // It can never be set, so there is nothing to remove.
+                if key == "controller_mutation_rate" && value.is_none() && !entity.is_address() {
+                    continue;
+                }
                 let (kind, rate) = parse_quota(&entity, &key, value)?;
                 require(rates.insert(kind, rate).is_none(), "a quota key is repeated")?;
             }

@@ -74,6 +74,24 @@ impl Acls {
         self.patterns.retain(|_, names| !names.is_empty());
     }
 
+    /// The ACLs of every pattern that matches a resource.
+    #[inline]
+    pub(super) fn of_resource<'a>(
+        &'a self,
+        kind: ResourceType,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a ByPrincipal> {
+        let literals = [name, "*"]
+            .into_iter()
+            .filter_map(move |name| self.of_pattern(kind, PatternType::Literal, name));
+        let prefixed = self
+            .patterns
+            .get(&(kind, PatternType::Prefixed))
+            .into_iter()
+            .flat_map(move |it| prefixes(it, name));
+        literals.chain(prefixed)
+    }
+
     /// Whether the requester may perform an operation on a resource.
     pub fn allows(
         &self,
@@ -82,16 +100,8 @@ impl Acls {
         kind: ResourceType,
         name: &str,
     ) -> bool {
-        let literals = [name, "*"]
-            .into_iter()
-            .filter_map(|name| self.of_pattern(kind, PatternType::Literal, name));
-        let prefixed = self
-            .patterns
-            .get(&(kind, PatternType::Prefixed))
-            .into_iter()
-            .flat_map(|it| prefixes(it, name));
         let (mut has_acls, mut is_allowed) = (false, false);
-        for entries in literals.chain(prefixed) {
+        for entries in self.of_resource(kind, name) {
             has_acls = true;
             for acl in applicable(entries, requester, operation) {
                 match acl.permission {

@@ -1,6 +1,7 @@
 //! ACLs, SCRAM credentials and client quotas: their state in the metadata, and the decisions made from it.
 
 mod acls;
+mod dead_letters;
 mod quotas;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use wire::acl::Acl;
 
 pub(crate) use self::acls::parse_network;
 pub use self::acls::{Acls, Requester};
+pub use self::dead_letters::{DeadLetterAccess, DeadLetterRoute};
 pub use self::quotas::{Entity, EntityName, QuotaKind, Quotas, Rate, TokenBucket};
 
 /// A SCRAM verifier.

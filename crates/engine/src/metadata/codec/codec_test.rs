@@ -17,6 +17,8 @@ fn resource() -> impl Strategy<Value = Resource> {
         (0..=i32::MAX).prop_map(|id| Resource::Broker(BrokerId(id))),
         Just(Resource::AllBrokers),
         ".*".prop_map(|name| Resource::Group(name.into())),
+        ".*".prop_map(|name| Resource::ClientMetrics(name.into())),
+        ".*".prop_map(|name| Resource::GroupAuthors(name.into())),
     ]
 }
 

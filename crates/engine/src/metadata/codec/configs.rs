@@ -8,6 +8,8 @@ const RESOURCE_TOPIC: u8 = 0;
 const RESOURCE_BROKER: u8 = 1;
 const RESOURCE_ALL_BROKERS: u8 = 2;
 const RESOURCE_GROUP: u8 = 3;
+const RESOURCE_CLIENT_METRICS: u8 = 4;
+const RESOURCE_GROUP_AUTHORS: u8 = 5;
 
 impl Writer<'_> {
     pub(super) fn resource(&mut self, resource: &Resource) {
@@ -25,6 +27,14 @@ impl Writer<'_> {
                 self.u8(RESOURCE_GROUP);
                 self.text(id);
             }
+            Resource::ClientMetrics(name) => {
+                self.u8(RESOURCE_CLIENT_METRICS);
+                self.text(name);
+            }
+            Resource::GroupAuthors(id) => {
+                self.u8(RESOURCE_GROUP_AUTHORS);
+                self.text(id);
+            }
         }
     }
 }
@@ -36,6 +46,8 @@ impl Reader<'_> {
             RESOURCE_BROKER => self.broker_id("resource").map(Resource::Broker),
             RESOURCE_ALL_BROKERS => Ok(Resource::AllBrokers),
             RESOURCE_GROUP => self.text("resource").map(Resource::Group),
+            RESOURCE_CLIENT_METRICS => self.text("resource").map(Resource::ClientMetrics),
+            RESOURCE_GROUP_AUTHORS => self.text("resource").map(Resource::GroupAuthors),
             _ => Err(DecodeRecordError::Invalid { field: "resource" }),
         }
     }

@@ -35,6 +35,14 @@ impl Image {
         self.configs.keys()
     }
 
+    /// The client metrics subscriptions and their settings.
+    pub fn subscriptions(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Properties>)> {
+        self.configs.range(Resource::ClientMetrics("".into())..).map_while(|it| match it {
+            (Resource::ClientMetrics(name), settings) => Some((name, settings)),
+            _ => None,
+        })
+    }
+
     pub(super) fn has_same_config(&self, topic: &Topic, older: &Self) -> bool {
         let config = |image: &Self| {
             let resource = Resource::Topic(topic.name.clone());

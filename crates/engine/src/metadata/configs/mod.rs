@@ -1,16 +1,22 @@
 //! Decisions about settings: AlterConfigs (replaces) and IncrementalAlterConfigs (patches).
 
+mod authors;
+
+pub use self::authors::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::rows::{broker, group, topic};
+use config::rows::{broker, client_metrics, group, topic};
 use config::setting::Kind;
 use config::value::list;
 use config::{ConfigError, Properties, Scope};
 
 use crate::ids::BrokerId;
+use crate::telemetry::{SUBSCRIPTIONS_MAX, Subscription, SubscriptionError};
 
 use super::controller::{Controller, Decision};
+use super::features::LevelTooLow;
 use super::record::{Record, Resource};
 
 /// AlterConfigs on one resource: these become all of its overrides.
@@ -107,6 +113,12 @@ pub enum AlterConfigsError {
     /// Kafka answers INVALID_CONFIG.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// Answered with INVALID_CONFIG.
+    #[error(transparent)]
+    Subscription(#[from] SubscriptionError),
+    /// The type of resource needs a higher metadata level.
+    #[error(transparent)]
+    LevelTooLow(#[from] LevelTooLow),
 }
 
 /// One result per resource, in the order of the request; a resource that it names twice appears once.
@@ -149,6 +161,7 @@ impl Controller<'_> {
             *times.entry(resource.clone()).or_default() += 1;
         }
         let mut decision = Decision::nothing(Vec::with_capacity(times.len()));
+        let mut subscriptions = self.image.subscriptions().count();
         for (resource, request) in requests {
             let result = match times.remove(&resource) {
                 // The second time that it is named.
@@ -156,6 +169,15 @@ impl Controller<'_> {
                 Some(1) => self.check_exists(&resource).and_then(|()| {
                     let overrides = next(&resource, request)?;
                     self.check_overrides(&resource, &overrides)?;
+                    if matches!(resource, Resource::ClientMetrics(_))
+                        && !overrides.is_empty()
+                        && self.image.config(&resource).is_empty()
+                    {
+                        if subscriptions >= SUBSCRIPTIONS_MAX {
+                            return Err(SubscriptionError::TooMany.into());
+                        }
+                        subscriptions += 1;
+                    }
                     decision.records.extend(self.difference(&resource, &overrides));
                     Ok(())
                 }),
@@ -174,10 +196,7 @@ impl Controller<'_> {
             Resource::Broker(id) if self.image.broker(*id).is_none() => {
                 Err(AlterConfigsError::UnknownBroker { id: *id })
             }
-            Resource::Topic(_)
-            | Resource::Broker(_)
-            | Resource::AllBrokers
-            | Resource::Group(_) => Ok(()),
+            _ => Ok(self.needs_level(resource.level())?),
         }
     }
 
@@ -189,7 +208,10 @@ impl Controller<'_> {
     ) -> Result<(), AlterConfigsError> {
         match resource {
             Resource::Topic(_) => self.settings.validate_topic(overrides)?,
-            Resource::Group(_) => self.settings.validate_group(overrides)?,
+            Resource::Group(_) | Resource::GroupAuthors(_) => {
+                self.settings.validate_group(overrides)?
+            }
+            Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {
                 config::validate_broker_config(overrides, Scope::AllBrokers)?;
                 self.settings.with_dynamic(overrides.clone(), Properties::new())?;
@@ -250,16 +272,15 @@ impl Controller<'_> {
         let row = match resource {
             Resource::Topic(_) => topic::find(key)?,
             Resource::Broker(_) | Resource::AllBrokers => broker::find(key)?,
-            Resource::Group(_) => group::find(key)?,
+            Resource::Group(_) | Resource::GroupAuthors(_) => group::find(key)?,
+            Resource::ClientMetrics(_) => client_metrics::find(key)?,
         };
         if row.kind != Kind::List {
             return Err(AlterConfigsError::NotAList { key: key.to_owned() });
         }
         let text = match resource {
             Resource::Topic(_) => self.settings.topic_value(row, overrides),
-            Resource::Broker(_) | Resource::AllBrokers | Resource::Group(_) => {
-                overrides.get(key).cloned().or_else(|| row.default.map(str::to_owned))
-            }
+            _ => overrides.get(key).cloned().or_else(|| row.default.map(str::to_owned)),
         };
         Ok(list(text.as_deref().unwrap_or_default()).map(str::to_owned).collect())
     }
@@ -477,7 +498,7 @@ mod tests {
             all(),
             &[("klamm.storage.limit.bytes", Op::Set, Some("9"))],
             &expect![[
-                r#""" klamm.storage.limit.bytes cannot be changed here; hint: it is a per-broker setting, or is only read at startup {"log.retention.ms": "9"}"#
+                r#""" Cannot update these configs dynamically: klamm.storage.limit.bytes; hint: it is a per-broker setting, or is only read at startup {"log.retention.ms": "9"}"#
             ]],
         );
         patch(
@@ -485,7 +506,7 @@ mod tests {
             one(),
             &[("num.partitions", Op::Set, Some("9"))],
             &expect![[
-                r#""1" num.partitions cannot be changed here; hint: it is only read at startup; set it in the --config file {"klamm.storage.limit.bytes": "9"}"#
+                r#""1" Cannot update these configs dynamically: num.partitions; hint: it is only read at startup; set it in the --config file {"klamm.storage.limit.bytes": "9"}"#
             ]],
         );
         patch(
@@ -503,6 +524,30 @@ mod tests {
             &[("consumer.session.timeout.ms", Op::Set, Some("50000"))],
             &expect![[r#""g" ok {"consumer.session.timeout.ms": "50000"}"#]],
         );
+    }
+
+    #[test]
+    fn subscriptions_are_limited_and_need_their_level() {
+        use crate::metadata::{FeatureUpdate, METADATA_VERSION, UpdateType};
+        let mut cluster = cluster();
+        let request = |n: usize| AlterConfigs {
+            resource: Resource::ClientMetrics(n.to_string().into()),
+            configs: vec![("metrics".to_owned(), Some("*".to_owned()))],
+        };
+        let reply = cluster.run(|c| c.alter_configs((0..101).map(request).collect(), false));
+        assert_eq!(reply.iter().position(|it| it.1.is_err()), Some(100));
+        assert_eq!(replace(&mut cluster, request(0).resource, &[("metrics", "a")])[0].1, Ok(()));
+
+        let name = METADATA_VERSION.to_owned();
+        let mut downgrade = |update| {
+            let update = [FeatureUpdate { name: name.clone(), level: 4, update }];
+            cluster.run(|c| c.update_features(&update, false))
+        };
+        assert!(downgrade(UpdateType::SafeDowngrade).is_err());
+        downgrade(UpdateType::UnsafeDowngrade).unwrap();
+        assert_eq!(cluster.image.subscriptions().count(), 0);
+        let reply = cluster.run(|c| c.alter_configs(vec![request(0)], false));
+        assert!(matches!(reply[0].1, Err(super::AlterConfigsError::LevelTooLow(_))));
     }
 
     #[test]
@@ -530,7 +575,7 @@ mod tests {
             let parsed = parsed.expect("just compared");
             assert_eq!((parsed.code(), parsed.name().as_str()), (code, name));
         }
-        for (code, name) in [(2, ""), (32, ""), (4, "-1"), (4, "x"), (8, "1"), (16, "m"), (0, "")] {
+        for (code, name) in [(2, ""), (32, ""), (4, "-1"), (4, "x"), (8, "1"), (16, ""), (0, "")] {
             assert!(Resource::parse(code, name).is_err(), "{code} {name}");
         }
     }

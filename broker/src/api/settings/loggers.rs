@@ -1,0 +1,74 @@
+//! Serves the broker logger resource. It belongs to one node, so requests for it are not forwarded to the controller.
+
+use bytes::Bytes;
+use config::Kind;
+use engine::metadata::{ConfigOperation, Resource};
+use wire::describe_configs::response::DescribeConfigsResourceResult;
+use wire::incremental_alter_configs::request::AlterConfigsResource;
+use wire::{ApiKey, ErrorCode, IncrementalAlterConfigsRequest, Message, Reader};
+
+use super::LogLevels;
+use super::resource::Refusal;
+use crate::api::Body;
+use crate::api::context::RequestContext;
+
+/// Kafka's config source of log levels.
+const DYNAMIC_BROKER_LOGGER: i8 = 6;
+
+/// Whether a request only changes loggers.
+pub(in crate::api) fn is_local(call: &RequestContext, body: &Body) -> bool {
+    call.key == ApiKey::IncrementalAlterConfigs && {
+        let mut reader = Reader::new(Bytes::copy_from_slice(&body.frame[body.at..]));
+        IncrementalAlterConfigsRequest::decode(&mut reader, call.version)
+            .is_ok_and(|it| has_only_loggers(&it))
+    }
+}
+
+pub(super) fn has_only_loggers(request: &IncrementalAlterConfigsRequest) -> bool {
+    request.resources.iter().all(|it| it.resource_type == Resource::BROKER_LOGGER)
+}
+
+pub(super) fn describe(
+    call: &RequestContext,
+    node: &str,
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    let loggers = levels(call, node)?.map(LogLevels::all).unwrap_or_default();
+    let described = loggers.into_iter().map(|(logger, level)| DescribeConfigsResourceResult {
+        name: logger.into(),
+        value: Some(level.into()),
+        config_source: DYNAMIC_BROKER_LOGGER,
+        config_type: Kind::String.code(),
+        documentation: None,
+        ..Default::default()
+    });
+    Ok(described.collect())
+}
+
+pub(super) fn alter(
+    call: &RequestContext,
+    resource: &AlterConfigsResource,
+    validate_only: bool,
+) -> Result<(), Refusal> {
+    let invalid = |why: &str| (ErrorCode::InvalidRequest, why.to_owned());
+    let levels = levels(call, &resource.resource_name)?;
+    let levels =
+        levels.ok_or_else(|| invalid("the program that embeds this broker controls its logs"))?;
+    let changes = resource.configs.iter().map(|it| {
+        match (ConfigOperation::from_code(it.config_operation), it.value.as_deref()) {
+            (Some(ConfigOperation::Set), Some(level)) => Ok((&*it.name, Some(level))),
+            (Some(ConfigOperation::Delete), _) => Ok((&*it.name, None)),
+            _ => Err(invalid("a logger can only be set to a level or deleted")),
+        }
+    });
+    let changes: Vec<_> = changes.collect::<Result<_, _>>()?;
+    levels.change(&changes, validate_only).map_err(|why| (ErrorCode::InvalidConfig, why))
+}
+
+fn levels<'a>(call: &'a RequestContext, node: &str) -> Result<Option<&'a LogLevels>, Refusal> {
+    let own = call.node().id;
+    if node.parse() != Ok(own.0) {
+        let why = format!("a request for the loggers of broker {node:?} was sent to broker {own}");
+        return Err((ErrorCode::InvalidRequest, why));
+    }
+    Ok(call.context.apis.log_levels.get().map(|it| &**it))
+}

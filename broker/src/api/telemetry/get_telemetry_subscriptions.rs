@@ -1,0 +1,34 @@
+//! Answers ApiKey 71, GetTelemetrySubscriptions: gives a client its instance id and the metrics to push.
+
+use wire::record::Codec;
+use wire::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str, Uuid};
+
+use super::assignment;
+use crate::api::context::RequestContext;
+
+/// In order of preference.
+const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: GetTelemetrySubscriptionsRequest,
+) -> GetTelemetrySubscriptionsResponse {
+    let mut instance = request.client_instance_id;
+    if instance.is_zero() {
+        let mut bytes = [0; 16];
+        call.node().world.dice.fill("client-instance", &mut bytes);
+        instance = Uuid(bytes);
+    }
+    let assignment = assignment(&call, instance);
+    GetTelemetrySubscriptionsResponse {
+        client_instance_id: instance,
+        subscription_id: assignment.id,
+        accepted_compression_types: CODECS.map(|it| it.bits() as i8).into(),
+        push_interval_ms: assignment.interval_ms,
+        telemetry_max_bytes: call.state().settings.telemetry.max_bytes,
+        // Prometheus needs cumulative counters, and they survive a lost push.
+        delta_temporality: false,
+        requested_metrics: assignment.prefixes.into_iter().map(Str::from).collect(),
+        ..Default::default()
+    }
+}

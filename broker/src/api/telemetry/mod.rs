@@ -1,0 +1,53 @@
+//! Client metrics (KIP-714): this broker's compiled subscriptions, and the values that clients have pushed to it.
+
+pub(super) mod get_telemetry_subscriptions;
+pub(super) mod push_telemetry;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use engine::telemetry::{Assignment, ClientInfo, ClientMetrics, Subscriptions};
+use wire::Uuid;
+
+use super::context::RequestContext;
+
+/// The state that all shards share.
+#[derive(Default)]
+pub(crate) struct Telemetry {
+    subscriptions: Mutex<Arc<Subscriptions>>,
+    metrics: Mutex<ClientMetrics>,
+    /// The number of pushes by result.
+    pushes: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+impl Telemetry {
+    pub(crate) fn metrics(&self) -> MutexGuard<'_, ClientMetrics> {
+        lock(&self.metrics)
+    }
+
+    pub(crate) fn pushes(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        lock(&self.pushes)
+    }
+}
+
+/// What the client of a request must push. It is computed each time, so a client that does not push costs no memory.
+fn assignment(call: &RequestContext, instance: Uuid) -> Assignment {
+    let subscriptions = {
+        let mut cached = lock(&call.context.apis.telemetry.subscriptions);
+        let image = &call.state().image;
+        if !cached.is_current(image) {
+            *cached = Arc::new(Subscriptions::of(image));
+        }
+        Arc::clone(&cached)
+    };
+    subscriptions.assign(&ClientInfo {
+        instance,
+        client_id: call.client_id.as_deref().unwrap_or_default(),
+        software: call.context.software(),
+        address: call.context.peer,
+    })
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,79 @@
+//! Answers ApiKey 72, PushTelemetry: keeps a client's metrics for `/metrics`.
+
+use engine::telemetry::{InvalidMetrics, Push, PushError, read_metrics};
+use wire::record::compress::decompress;
+use wire::record::{Codec, CompressError, Limits};
+use wire::{ErrorCode, PushTelemetryRequest, PushTelemetryResponse};
+
+use super::assignment;
+use crate::api::context::RequestContext;
+
+/// An error code, and the result that the push is counted under.
+type Refusal = (ErrorCode, &'static str);
+
+const TOO_LARGE: Refusal = (ErrorCode::TelemetryTooLarge, "too_large");
+const MALFORMED: Refusal = (ErrorCode::InvalidRecord, "invalid");
+
+pub(crate) async fn handle(
+    call: RequestContext,
+    request: PushTelemetryRequest,
+) -> PushTelemetryResponse {
+    let (code, result) = accept(&call, &request).err().unwrap_or((ErrorCode::None, "accepted"));
+    *call.context.apis.telemetry.pushes().entry(result).or_default() += 1;
+    PushTelemetryResponse { error_code: code.number(), ..Default::default() }
+}
+
+fn accept(call: &RequestContext, request: &PushTelemetryRequest) -> Result<(), Refusal> {
+    if request.client_instance_id.is_zero() {
+        return Err(refusal(&PushError::InvalidInstance));
+    }
+    let assignment = assignment(call, request.client_instance_id);
+    if assignment.id != request.subscription_id {
+        return Err((ErrorCode::UnknownSubscriptionId, "outdated"));
+    }
+    let codec = Codec::from_bits(request.compression_type.into()).ok();
+    let codec = codec.filter(|it| it.bits() == i16::from(request.compression_type));
+    let codec = codec.ok_or((ErrorCode::UnsupportedCompressionType, "invalid"))?;
+    let state = call.state();
+    let limits = &state.settings.telemetry;
+    let output_max = limits.max_bytes as usize;
+    if request.metrics.len() > output_max {
+        return Err(TOO_LARGE);
+    }
+    if assignment.prefixes.is_empty() {
+        return Ok(());
+    }
+    let push = Push {
+        instance: request.client_instance_id,
+        client_id: call.client_id.as_deref().unwrap_or_default(),
+        principal: call.context.session.identity().principal,
+        is_restricted: !call.is_unrestricted(),
+        assignment: &assignment,
+        is_terminating: request.terminating,
+    };
+    let (telemetry, now) = (&call.context.apis.telemetry, call.began);
+    telemetry.metrics().check(&push, now).map_err(|it| refusal(&it))?;
+    // Clients do not compress an empty message.
+    let codec = if request.metrics.is_empty() { Codec::None } else { codec };
+    let message = decompress(codec, &request.metrics, Limits { output_max }).map_err(|error| {
+        if matches!(error, CompressError::TooLarge { .. }) { TOO_LARGE } else { MALFORMED }
+    })?;
+    let series =
+        read_metrics(&message, |name| assignment.includes(name)).map_err(|error| match error {
+            InvalidMetrics::TooLarge => TOO_LARGE,
+            InvalidMetrics::Malformed => MALFORMED,
+        })?;
+    telemetry
+        .metrics()
+        .store(&push, series, limits.series_max as usize, now)
+        .map_err(|it| refusal(&it))
+}
+
+fn refusal(error: &PushError) -> Refusal {
+    match error {
+        PushError::InvalidInstance => (ErrorCode::InvalidRequest, "invalid"),
+        PushError::TooEarly => (ErrorCode::ThrottlingQuotaExceeded, "too_early"),
+        // With this code, clients try again after their interval.
+        PushError::Full => (ErrorCode::ThrottlingQuotaExceeded, "full"),
+    }
+}

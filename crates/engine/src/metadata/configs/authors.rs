@@ -1,0 +1,115 @@
+//! Records which user set a group's dead-letter settings, so that brokers write dead letters with that user's rights.
+//!
+//! A setting has no author if no ACLs applied to the client that set it, or if it predates metadata level 5.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use config::Properties;
+
+use super::{AlterConfigsReply, ConfigOperation, IncrementalAlterConfigs};
+use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::features::LEVEL_OF_ADDED_RESOURCES;
+use crate::metadata::image::Image;
+use crate::metadata::record::{Record, Resource};
+
+/// The group setting that names the dead-letter topic.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The group setting that adds the original record to a dead letter.
+pub const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
+
+const FIELDS: [&str; 3] = ["principal", "alias", "address"];
+
+/// The client that set a setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Author {
+    /// `User:NAME`.
+    pub principal: String,
+    /// A second principal of the same client.
+    pub alias: Option<String>,
+    /// The address that its request came from.
+    pub address: IpAddr,
+}
+
+impl Image {
+    /// The author of a group's setting, if it has one.
+    pub fn author(&self, group: &str, key: &str) -> Option<Author> {
+        let stored = self.config(&Resource::GroupAuthors(group.into()));
+        let [principal, alias, address] =
+            FIELDS.map(|field| stored.get(&format!("{key}/{field}")).cloned());
+        Some(Author { principal: principal?, alias, address: address?.parse().ok()? })
+    }
+}
+
+impl Controller<'_> {
+    /// Makes `author` the author of the dead-letter settings that a decision changes.
+    pub fn with_author(
+        &self,
+        decision: Decision<AlterConfigsReply>,
+        author: Option<&Author>,
+    ) -> Decision<AlterConfigsReply> {
+        self.attribute(decision, author, Vec::new())
+    }
+
+    /// As [`Self::incremental_alter_configs`] and [`Self::with_author`]. A client without ACLs also takes over the
+    /// settings that it sets to their current values. AlterConfigs does not do that, because it repeats all of them.
+    pub fn incremental_alter_configs_as(
+        &self,
+        requests: Vec<IncrementalAlterConfigs>,
+        validate_only: bool,
+        author: Option<&Author>,
+    ) -> Decision<AlterConfigsReply> {
+        let mut confirmed = Vec::new();
+        for request in requests.iter().filter(|_| author.is_none()) {
+            let set = request.changes.iter().filter(|it| it.operation == ConfigOperation::Set);
+            confirmed.extend(set.map(|it| (request.resource.clone(), it.key.clone())));
+        }
+        let decision = self.incremental_alter_configs(requests, validate_only);
+        let failed: BTreeSet<_> =
+            decision.reply.iter().filter(|it| it.1.is_err()).map(|it| &it.0).collect();
+        confirmed.retain(|(resource, _)| !failed.contains(resource));
+        self.attribute(decision, author, confirmed).unless(validate_only)
+    }
+
+    fn attribute(
+        &self,
+        mut decision: Decision<AlterConfigsReply>,
+        author: Option<&Author>,
+        confirmed: Vec<(Resource, String)>,
+    ) -> Decision<AlterConfigsReply> {
+        if self.needs_level(LEVEL_OF_ADDED_RESOURCES).is_err() {
+            return decision;
+        }
+        let changed = decision.records.iter().filter_map(|record| match record {
+            Record::Config { resource, key, value } => {
+                Some((resource.clone(), key.to_string(), author.filter(|_| value.is_some())))
+            }
+            _ => None,
+        });
+        let confirmed = confirmed.into_iter().map(|(resource, key)| (resource, key, None));
+        let mut groups: BTreeMap<Resource, Properties> = BTreeMap::new();
+        for (resource, key, author) in changed.chain(confirmed) {
+            let (Resource::Group(group), DEAD_LETTER_TOPIC | DEAD_LETTER_COPY) = (resource, &*key)
+            else {
+                continue;
+            };
+            let stored = groups
+                .entry(Resource::GroupAuthors(group))
+                .or_insert_with_key(|it| Arc::unwrap_or_clone(self.image.config(it)));
+            let values = author.map_or_else(Default::default, |it| {
+                [Some(it.principal.clone()), it.alias.clone(), Some(it.address.to_string())]
+            });
+            for (field, value) in FIELDS.into_iter().zip(values) {
+                match value {
+                    Some(value) => stored.insert(format!("{key}/{field}"), value),
+                    None => stored.remove(&format!("{key}/{field}")),
+                };
+            }
+        }
+        for (resource, authors) in &groups {
+            decision.records.extend(self.difference(resource, authors));
+        }
+        decision
+    }
+}

@@ -1,0 +1,106 @@
+//! Decides what a dead letter may reveal. It is decided for each write, so it follows changes of ACLs and of the
+//! group's topics.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv6Addr};
+
+use config::SecurityConfig;
+use wire::acl::Operation::{AlterConfigs, Describe, Read, Write};
+use wire::acl::ResourceType::{Group, Topic};
+
+use super::{Requester, parse_network};
+use crate::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Image};
+
+/// The way of a group's failed records.
+pub struct DeadLetterRoute<'a> {
+    /// The group.
+    pub group: &'a str,
+    /// The topic that the records failed in.
+    pub source: &'a str,
+    /// The dead-letter topic.
+    pub destination: &'a str,
+    /// Whether the group asks for copies of the records.
+    pub copies: bool,
+}
+
+/// What may be written. The texts name the user and the missing right.
+#[derive(Debug, PartialEq, Eq)]
+pub enum DeadLetterAccess {
+    /// What the group asks for.
+    Allowed,
+    /// Only the headers that locate the record.
+    WithoutCopy(String),
+    /// Nothing.
+    Denied(String),
+}
+
+impl DeadLetterRoute<'_> {
+    /// Applies the current ACLs.
+    pub fn access(&self, image: &Image, config: &SecurityConfig) -> DeadLetterAccess {
+        if !config.has_authorizer() {
+            return DeadLetterAccess::Allowed;
+        }
+        let lacks = |author: &Author, operation, topic: &str| {
+            let requester = Requester {
+                principal: &author.principal,
+                alias: author.alias.as_deref(),
+                address: author.address,
+                allow_by_default: config.allow_by_default,
+            };
+            let is_allowed = is_super(config, &requester)
+                || image.security().acls.allows(&requester, operation, Topic, topic);
+            (!is_allowed).then(|| {
+                let user = &author.principal;
+                format!(
+                    "{user} configured the dead letters and lacks {operation:?} on topic {topic}"
+                )
+            })
+        };
+        let of_topic = image.author(self.group, DEAD_LETTER_TOPIC);
+        let denial = of_topic.as_ref().and_then(|author| {
+            lacks(author, Write, self.destination).or_else(|| lacks(author, Describe, self.source))
+        });
+        if let Some(reason) = denial {
+            return DeadLetterAccess::Denied(reason);
+        }
+        if !self.copies {
+            return DeadLetterAccess::Allowed;
+        }
+        let mut authors = of_topic.into_iter().chain(image.author(self.group, DEAD_LETTER_COPY));
+        authors
+            .find_map(|author| lacks(&author, Read, self.source))
+            .or_else(|| self.exposure(image, config))
+            .map_or(DeadLetterAccess::Allowed, DeadLetterAccess::WithoutCopy)
+    }
+
+    /// Finds a user who would see records that it may not read, and who may alter the group. That user may have set the
+    /// destination before authors were recorded, and can make records fail through the group's other settings.
+    fn exposure(&self, image: &Image, config: &SecurityConfig) -> Option<String> {
+        let acls = &image.security().acls;
+        let resources = [(Group, self.group), (Topic, self.destination), (Topic, self.source)];
+        let entries = resources.into_iter().flat_map(|(kind, name)| acls.of_resource(kind, name));
+        // `User:*` stands for the users that no ACL names, and the unspecified address for other hosts.
+        let elsewhere = IpAddr::from(Ipv6Addr::UNSPECIFIED);
+        let mut clients = BTreeSet::from([("User:*", elsewhere)]);
+        for acl in entries.flat_map(|it| it.values().flatten()) {
+            let network = parse_network(&acl.host).map(|it| Ipv6Addr::from_bits(it.0).into());
+            clients.insert((&acl.principal, network.unwrap_or(elsewhere)));
+        }
+        let (user, _) = clients.into_iter().find(|&(principal, address)| {
+            let allow_by_default = config.allow_by_default;
+            let requester = Requester { principal, alias: None, address, allow_by_default };
+            acls.allows(&requester, AlterConfigs, Group, self.group)
+                && acls.allows(&requester, Read, Topic, self.destination)
+                && !acls.allows(&requester, Read, Topic, self.source)
+                && !is_super(config, &requester)
+        })?;
+        Some(format!(
+            "{user} may alter the group and read topic {}, but lacks Read on topic {}",
+            self.destination, self.source
+        ))
+    }
+}
+
+fn is_super(config: &SecurityConfig, requester: &Requester<'_>) -> bool {
+    config.super_principals().any(|it| it == requester.principal || Some(it) == requester.alias)
+}

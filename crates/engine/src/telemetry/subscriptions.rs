@@ -1,0 +1,255 @@
+//! Parses client metrics subscriptions, and combines those that match a client.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::value::list;
+use config::{ConfigError, Properties, Settings};
+use regex_lite::{Regex, RegexBuilder};
+use sha2::{Digest, Sha256};
+use wire::Uuid;
+
+use crate::metadata::Image;
+
+/// The maximum number of subscriptions in a cluster.
+pub const SUBSCRIPTIONS_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 255;
+const VALUE_BYTES_MAX: usize = 8 << 10;
+/// A longer client attribute matches no selector. With the next limit, this bounds the time of a match.
+const ATTRIBUTE_BYTES_MAX: usize = 255;
+const COMPILED_BYTES_MAX: usize = 32 << 10;
+/// How often a client without a subscription asks again.
+const DEFAULT_INTERVAL_MS: i32 = 300_000;
+
+/// What selectors can test, in the order of [`ClientInfo::attributes`].
+const ATTRIBUTES: [&str; 6] = [
+    "client_instance_id",
+    "client_id",
+    "client_software_name",
+    "client_software_version",
+    "client_source_address",
+    "client_source_port",
+];
+
+/// Why a subscription is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SubscriptionError {
+    /// A key or value is invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// An element of `match` is invalid.
+    #[error("invalid selector {0:?} in match: {1}")]
+    Selector(String, String),
+    /// The name or a value is too long.
+    #[error(
+        "a subscription's name is limited to {NAME_BYTES_MAX} bytes, and each value to {VALUE_BYTES_MAX}"
+    )]
+    TooLong,
+    /// The cluster has too many.
+    #[error("the limit of {SUBSCRIPTIONS_MAX} client metrics subscriptions is reached")]
+    TooMany,
+}
+
+/// The attributes of a client that selectors test.
+pub struct ClientInfo<'a> {
+    /// The id that a broker gave it.
+    pub instance: Uuid,
+    /// Its `client.id`.
+    pub client_id: &'a str,
+    /// The name and version of its software.
+    pub software: (&'a str, &'a str),
+    /// Its address.
+    pub address: SocketAddr,
+}
+
+impl ClientInfo<'_> {
+    fn attributes(&self) -> [String; 6] {
+        [
+            self.instance.to_string(),
+            self.client_id.to_owned(),
+            self.software.0.to_owned(),
+            self.software.1.to_owned(),
+            self.address.ip().to_canonical().to_string(),
+            self.address.port().to_string(),
+        ]
+    }
+}
+
+/// One subscription.
+#[derive(Debug)]
+pub struct Subscription {
+    prefixes: Vec<String>,
+    interval_ms: i32,
+    /// By the index in [`ATTRIBUTES`].
+    selectors: [Option<Regex>; 6],
+}
+
+impl Subscription {
+    /// Validates the settings of a subscription.
+    pub fn parse(name: &str, settings: &Properties) -> Result<Self, SubscriptionError> {
+        if name.len() > NAME_BYTES_MAX || settings.values().any(|it| it.len() > VALUE_BYTES_MAX) {
+            return Err(SubscriptionError::TooLong);
+        }
+        let settings = Settings::subscription(settings)?;
+        let mut selectors: [Option<Regex>; 6] = Default::default();
+        for selector in list(&settings.selectors) {
+            let invalid = |why: String| SubscriptionError::Selector(selector.to_owned(), why);
+            let (index, pattern) = selector
+                .split_once('=')
+                .and_then(|(name, pattern)| {
+                    Some((ATTRIBUTES.iter().position(|it| *it == name.trim())?, pattern.trim()))
+                })
+                .ok_or_else(|| {
+                    invalid(format!("expected NAME=PATTERN with one of {}", ATTRIBUTES.join(", ")))
+                })?;
+            let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
+            // It must be valid by itself: `a)|(b` would escape the anchors.
+            let regex = build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
+            if selectors[index].replace(regex.map_err(|it| invalid(it.to_string()))?).is_some() {
+                return Err(invalid(
+                    "the name is repeated; combine the patterns with |".to_owned(),
+                ));
+            }
+        }
+        let prefixes = list(&settings.metrics).map(str::to_owned).collect();
+        Ok(Self { prefixes, interval_ms: settings.interval_ms, selectors })
+    }
+
+    fn matches(&self, attributes: &[String; 6]) -> bool {
+        self.selectors.iter().zip(attributes).all(|(selector, value)| {
+            selector
+                .as_ref()
+                .is_none_or(|it| value.len() <= ATTRIBUTE_BYTES_MAX && it.is_match(value))
+        })
+    }
+}
+
+/// What one client is asked to push.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Assignment {
+    /// A hash of the rest and of the client's instance id, which is equal on all brokers.
+    pub id: i32,
+    /// The shortest interval of the matching subscriptions.
+    pub interval_ms: i32,
+    /// Prefixes of metric names, or only `*`.
+    pub prefixes: BTreeSet<String>,
+}
+
+impl Assignment {
+    /// Whether a metric was requested.
+    pub fn includes(&self, name: &str) -> bool {
+        self.prefixes.contains("*")
+            || (1..=name.len())
+                .any(|end| name.get(..end).is_some_and(|it| self.prefixes.contains(it)))
+    }
+}
+
+/// The compiled subscriptions of an image.
+#[derive(Debug, Default)]
+pub struct Subscriptions {
+    settings: Vec<Arc<Properties>>,
+    compiled: Vec<Subscription>,
+}
+
+impl Subscriptions {
+    /// Compiles them. One that only a newer version understands is skipped.
+    pub fn of(image: &Image) -> Self {
+        let valid = image.subscriptions().flat_map(|(name, it)| Subscription::parse(name, it));
+        Self {
+            settings: image.subscriptions().map(|it| Arc::clone(it.1)).collect(),
+            compiled: valid.collect(),
+        }
+    }
+
+    /// Whether the image has the same subscriptions.
+    pub fn is_current(&self, image: &Image) -> bool {
+        image.subscriptions().map(|it| it.1).eq(&self.settings)
+    }
+
+    /// Combines the subscriptions that match a client.
+    pub fn assign(&self, client: &ClientInfo<'_>) -> Assignment {
+        let attributes = client.attributes();
+        let matching: Vec<_> = self.compiled.iter().filter(|it| it.matches(&attributes)).collect();
+        let interval_ms =
+            matching.iter().map(|it| it.interval_ms).min().unwrap_or(DEFAULT_INTERVAL_MS);
+        let mut prefixes: BTreeSet<_> =
+            matching.iter().flat_map(|it| it.prefixes.clone()).collect();
+        if prefixes.contains("*") {
+            prefixes.retain(|it| it == "*");
+        }
+        let mut hash =
+            Sha256::new().chain_update(client.instance.0).chain_update(interval_ms.to_be_bytes());
+        for prefix in &prefixes {
+            hash = hash.chain_update(prefix).chain_update(",");
+        }
+        let hash = hash.finalize();
+        Assignment {
+            id: i32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]),
+            interval_ms,
+            prefixes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Subscription, SubscriptionError> {
+        Subscription::parse("s", &config::properties::parse(text).unwrap())
+    }
+
+    #[test]
+    fn matching_subscriptions_are_combined() {
+        let compiled = [
+            "metrics=a.,b.\ninterval.ms=600000\nmatch=client_id=app-.*",
+            "metrics=c.\ninterval.ms=1000\nmatch=client_id=app-1,client_source_address=127.*",
+            "metrics=*\nmatch=client_software_name=java,client_id=all|app",
+        ];
+        let all = Subscriptions {
+            settings: Vec::new(),
+            compiled: compiled.map(|it| parse(it).unwrap()).into(),
+        };
+        let assign = |client_id| {
+            let address = "[::ffff:127.0.0.1]:1".parse().unwrap();
+            all.assign(&ClientInfo {
+                instance: Uuid([7; 16]),
+                client_id,
+                software: ("java", "4"),
+                address,
+            })
+        };
+        for (client_id, prefixes, interval_ms) in [
+            ("app-1", "a.b.c.", 1000),
+            ("app-10", "a.b.", 600_000),
+            ("all", "*", 300_000),
+            ("other", "", 300_000),
+        ] {
+            let found = assign(client_id);
+            assert_eq!(
+                (&*String::from_iter(found.prefixes), found.interval_ms),
+                (prefixes, interval_ms)
+            );
+        }
+        assert_ne!(assign("app-1").id, assign("app-10").id);
+        assert!(assign("app-1").includes("b.x") && !assign("app-1").includes("b"));
+    }
+
+    #[test]
+    fn invalid_settings_name_the_cause() {
+        for (text, cause) in [
+            ("interval.ms=99", "from 100 to 3600000"),
+            ("metric=a", "did you mean metrics?"),
+            ("match=client_id", "expected NAME=PATTERN"),
+            ("match=user=a", "client_source_port"),
+            ("match=client_id=a)|(b", "invalid selector"),
+            ("match=client_id=(a{999}){999}", "size limit"),
+            ("match=client_id=a,client_id=b", "repeated"),
+            (&format!("metrics={}", "a".repeat(9000)), "8192"),
+        ] {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}
