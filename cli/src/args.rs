@@ -57,7 +57,7 @@ pub(crate) enum Command {
     Acl(access::acl::AclArgs),
     /// List, set and delete quotas
     Quota(access::quota::QuotaArgs),
-    /// Save, list and delete connection profiles
+    /// Save, select, list and delete connection profiles
     #[command(subcommand)]
     Profile(access::profile::ProfileCommand),
     /// Produce records, one per input line

@@ -1,10 +1,13 @@
 //! Logs: to standard error, as text or as JSON lines, filtered by `KLAMM_LOG`.
 
 use std::io::{self, IsTerminal};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
+use broker::LogLevels;
 use clap::ValueEnum;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, fmt, reload};
 
 use crate::failure::Failure;
 
@@ -19,6 +22,12 @@ pub(crate) enum LogFormat {
 }
 
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+static LEVELS: OnceLock<Arc<LogLevels>> = OnceLock::new();
+
+/// The levels that brokers of this process may change, once logging has started.
+pub(crate) fn levels() -> Option<Arc<LogLevels>> {
+    LEVELS.get().cloned()
+}
 
 /// Reports a step of a server's startup or shutdown: as a plain line, or as a log entry if logs are JSON.
 pub(crate) fn announce(text: impl std::fmt::Display) {
@@ -30,23 +39,27 @@ pub(crate) fn announce(text: impl std::fmt::Display) {
 
 /// Starts logging. `KLAMM_LOG` (`info`, `debug`, `broker=debug,info`, …) wins over `default`.
 pub(crate) fn start(format: LogFormat, default: &str) -> Result<(), Failure> {
-    let filter = match std::env::var("KLAMM_LOG") {
-        Ok(text) if !text.is_empty() => EnvFilter::try_new(quietly(&text)).map_err(|error| {
-            Failure::usage(format!("invalid filter KLAMM_LOG={text:?}: {error}")).hint(
-                "use a level such as info or debug, or levels per module such as \
-                     broker=debug,info",
-            )
-        })?,
-        Ok(_) | Err(_) => EnvFilter::new(quietly(default)),
-    };
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        .with_ansi(io::stderr().is_terminal());
+    let configured = std::env::var("KLAMM_LOG").ok().filter(|it| !it.is_empty());
+    let text = configured.as_deref().unwrap_or(default);
+    let filter = EnvFilter::try_new(quietly(text)).map_err(|error| {
+        Failure::usage(format!("invalid filter KLAMM_LOG={text:?}: {error}")).hint(
+            "use a level such as info or debug, or levels per module such as broker=debug,info",
+        )
+    })?;
+    let (filter, handle) = reload::Layer::new(filter);
+    LEVELS.get_or_init(|| {
+        Arc::new(LogLevels::new(quietly(text), move |text| {
+            if let Err(error) = handle.reload(EnvFilter::new(text)) {
+                tracing::error!(%error, "cannot change the log levels");
+            }
+        }))
+    });
+    let subscriber = tracing_subscriber::registry().with(filter);
+    let writer = fmt::layer().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
     FORMAT.get_or_init(|| format);
     let started = match format {
-        LogFormat::Text => builder.with_target(false).try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+        LogFormat::Text => subscriber.with(writer.with_target(false)).try_init(),
+        LogFormat::Json => subscriber.with(writer.json().flatten_event(true)).try_init(),
     };
     started.map_err(|error| Failure::new(format!("cannot start logging: {error}")))
 }

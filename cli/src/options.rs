@@ -45,9 +45,19 @@ impl Connect {
         Self {
             bootstrap,
             timeout: None,
-            bootstrap_source: BootstrapSource { is_flag: true },
+            bootstrap_source: BootstrapSource { is_flag: true, is_default: false },
             security: Box::default(),
         }
+    }
+
+    /// Adds the profile of `klamm profile use`, unless a flag or a variable selects a cluster. So its credentials
+    /// only ever go to its own servers.
+    pub(crate) fn or_default_profile(&self) -> Result<Self, Failure> {
+        let mut connect = self.clone();
+        if self.bootstrap_source.is_default && !self.security.names_settings() {
+            connect.security.profile = crate::security::files::default_profile()?;
+        }
+        Ok(connect)
     }
 }
 
@@ -56,11 +66,16 @@ impl Connect {
 #[derive(Clone, Debug)]
 pub(crate) struct BootstrapSource {
     pub(crate) is_flag: bool,
+    is_default: bool,
 }
 
 impl clap::FromArgMatches for BootstrapSource {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self { is_flag: matches.value_source("bootstrap") == Some(ValueSource::CommandLine) })
+        let source = matches.value_source("bootstrap");
+        Ok(Self {
+            is_flag: source == Some(ValueSource::CommandLine),
+            is_default: source == Some(ValueSource::DefaultValue),
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

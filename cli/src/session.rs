@@ -72,6 +72,9 @@ async fn begin<F: Future<Output = Result<Running, StartError>>>(
     }
     let (node, endpoint) = (settings.broker.node_id, settings.broker.trace_endpoint.clone());
     let running = start(world, settings, bucket).await?;
+    if let Some(levels) = crate::logging::levels() {
+        running.serve_log_levels(levels);
+    }
     // No broker is missed for the sake of its traces.
     if let Some(Err(error)) = endpoint.map(|to| export(machine, &running, node, &to)) {
         tracing::error!(%error, "klamm.trace.endpoint cannot be used");
@@ -122,7 +125,7 @@ pub(crate) fn observer(connect: &Connect) -> Result<Admin, Failure> {
 
 /// Reads the connection settings. This may ask for a password, so a command calls it once.
 pub(crate) fn options(connect: &Connect) -> Result<ClusterOptions, Failure> {
-    let properties = properties(connect)?;
+    let properties = properties(&connect.or_default_profile()?)?;
     let servers = properties[security::BOOTSTRAP].split(',');
     Ok(ClusterOptions {
         bootstrap: servers.flat_map(crate::options::with_default_port).collect(),

@@ -146,10 +146,11 @@ async fn gc(admin: &Admin) -> Result<(), Failure> {
 
 /// All partitions of these topics, or of all.
 async fn partitions(admin: &Admin, wanted: &[String]) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let metadata = admin.topics((!wanted.is_empty()).then_some(wanted)).await?;
-    if let Some(missing) = wanted.iter().find(|name| !metadata.topics.contains_key(*name)) {
-        return Err(Failure::new(format!("topic {missing} does not exist"))
-            .hint("list the topics with `klamm topic list`"));
+    let mut metadata = admin.topics((!wanted.is_empty()).then_some(wanted)).await?;
+    for name in wanted {
+        if !metadata.topics.contains_key(name) {
+            metadata.topics.insert(name.clone(), super::topic::select::find(admin, name).await?);
+        }
     }
     let partitions = metadata.topics.iter().flat_map(|(name, topic)| {
         topic.partitions.keys().map(move |index| TopicPartition::new(name, *index))

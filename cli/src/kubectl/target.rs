@@ -17,6 +17,8 @@ const BOOTSTRAP: &str = "bootstrap";
 pub(super) fn adapt(command: Command) -> Command {
     command.mut_subcommands(adapt).mut_args(|arg| match arg.get_id().as_str() {
         BOOTSTRAP => arg.env(None),
+        // Keeps the default profile from leading to a different cluster.
+        "profile" => arg.env(None).hide(true).default_value(""),
         "count" => arg.short_alias(None),
         "cluster_resource" => arg.alias(None),
         _ if arg.get_help_heading() == Some(security::HEADING) => arg.env(None).hide(true),

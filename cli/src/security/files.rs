@@ -106,6 +106,18 @@ pub(crate) fn existing_profile(name: &str) -> Result<PathBuf, Failure> {
     }
 }
 
+/// The file that holds the name of the default profile.
+pub(crate) fn default_profile_path() -> Result<PathBuf, Failure> {
+    Ok(profile_directory()?.with_file_name("default-profile"))
+}
+
+/// The name that `klamm profile use` has stored.
+pub(crate) fn default_profile() -> Result<Option<String>, Failure> {
+    let Some(path) = default_profile_path().ok().filter(|it| it.exists()) else { return Ok(None) };
+    let name = user_file::text(&path).map_err(Failure::new)?;
+    Ok(Some(name.trim().to_owned()).filter(|it| !it.is_empty()))
+}
+
 pub(crate) fn read_profile(name: &str) -> Result<Properties, Failure> {
     read(&existing_profile(name)?)
 }

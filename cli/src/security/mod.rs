@@ -29,7 +29,7 @@ const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct SecurityArgs {
-    /// Use the settings saved by `klamm profile save`
+    /// Use the settings saved by `klamm profile save` [default: see `klamm profile use`]
     #[arg(long, global = true, help_heading = HEADING, value_name = "NAME", env = "KLAMM_PROFILE", hide_env_values = true)]
     pub(crate) profile: Option<String>,
     /// Use a client.properties file for Java or librdkafka
@@ -65,6 +65,11 @@ pub(crate) struct SecurityArgs {
 }
 
 impl SecurityArgs {
+    /// Whether a profile or a properties file is given. An empty profile name means that none is wanted.
+    pub(crate) fn names_settings(&self) -> bool {
+        self.profile.is_some() || self.command_config.is_some()
+    }
+
     /// The properties of the profile or file, overridden by the flags. All paths in them are absolute.
     pub(crate) fn properties(&self) -> Result<Properties, Failure> {
         let profile = self.profile.as_deref().filter(|name| !name.is_empty());

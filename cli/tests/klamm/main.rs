@@ -17,6 +17,7 @@ mod repair;
 mod schemas;
 mod seeing;
 mod settings;
+mod tasks;
 mod transactions;
 mod up;
 mod users;

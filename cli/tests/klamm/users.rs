@@ -104,3 +104,19 @@ fn the_secured_sample_runs_on_three_brokers() {
         format!("consume payments -g accounting -e --command-config {}", settings("accounting"));
     assert_eq!(up.ok(&consume), "paid\n");
 }
+
+#[test]
+fn missing_tls_and_missing_rights_are_named() {
+    let up = Up::with(&(cluster("SCRAM") + &user("type: SCRAM", "consumer: {topics: [orders]}")));
+    up.wait_for("User default/app InSync");
+    let settings = format!("{SECRET}/client.properties");
+    for command in ["consume payments -e", "topic describe payments"] {
+        let said = run_as(&up, &settings, command);
+        assert!(said.err.contains("TOPIC_AUTHORIZATION_FAILED"), "{said:?}");
+    }
+    let text = read_to_string(up.dir.path().join(settings)).expect("settings");
+    let servers =
+        text.lines().find_map(|it| it.strip_prefix("bootstrap.servers=")).expect("an address");
+    let said = up.run(&format!("topic list --timeout 2s -b {servers}"));
+    assert!(said.err.contains("the listener uses TLS\nhint: connect with --tls"), "{said:?}");
+}

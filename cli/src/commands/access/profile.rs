@@ -27,6 +27,15 @@ pub(crate) enum ProfileCommand {
         #[command(flatten)]
         connect: Connect,
     },
+    /// Make a profile the default for commands that name no servers, profile or properties file
+    Use {
+        /// Profile name
+        #[arg(required_unless_present = "none")]
+        name: Option<String>,
+        /// Use no profile by default
+        #[arg(long, conflicts_with = "name")]
+        none: bool,
+    },
     /// List profiles
     #[command(visible_alias = "ls")]
     List {
@@ -45,15 +54,37 @@ pub(crate) enum ProfileCommand {
 pub(crate) fn run(command: &ProfileCommand) -> Result<(), Failure> {
     match command {
         ProfileCommand::Save { name, force, connect } => save(name, *force, connect),
+        ProfileCommand::Use { name, .. } => set_default(name.as_deref()),
         ProfileCommand::List { output } => list(*output),
         ProfileCommand::Delete { name } => {
             let path = files::existing_profile(name)?;
             fs::remove_file(&path).map_err(|error| {
                 Failure::new(format!("cannot delete {}: {error}", path.display()))
             })?;
-            output::line(format_args!("deleted profile {name}"))
+            output::line(format_args!("deleted profile {name}"))?;
+            if files::default_profile()?.as_ref() == Some(name) {
+                set_default(None)
+            } else {
+                Ok(())
+            }
         }
     }
+}
+
+fn set_default(name: Option<&str>) -> Result<(), Failure> {
+    name.map(files::read_profile).transpose()?;
+    let path = files::default_profile_path()?;
+    write_private(&path, name.unwrap_or_default())
+        .map_err(|error| Failure::new(format!("cannot write {}: {error}", path.display())))?;
+    let Some(name) = name else { return output::line("there is no default profile") };
+    for variable in ["KLAMM_BOOTSTRAP", "KLAMM_PROFILE", "KLAMM_COMMAND_CONFIG"] {
+        if std::env::var_os(variable).is_some() {
+            output::warning(format_args!(
+                "the default profile is not used while {variable} is set"
+            ));
+        }
+    }
+    output::line(format_args!("the default profile is {name}"))
 }
 
 fn save(name: &str, force: bool, connect: &Connect) -> Result<(), Failure> {
@@ -96,7 +127,8 @@ fn list(format: Format) -> Result<(), Failure> {
     };
     entries.sort();
     let (mut table, mut rows) =
-        (Table::new(&["NAME", "BOOTSTRAP", "PROTOCOL", "MECHANISM"]), Vec::new());
+        (Table::new(&["NAME", "BOOTSTRAP", "PROTOCOL", "MECHANISM", "DEFAULT"]), Vec::new());
+    let default = files::default_profile()?;
     for name in entries.iter().filter_map(|it| it.to_str()?.strip_suffix(files::PROFILE_SUFFIX)) {
         let properties = files::read_profile(name)
             .inspect_err(|it| output::warning(it.message()))
@@ -104,8 +136,15 @@ fn list(format: Format) -> Result<(), Failure> {
         let [bootstrap, protocol, mechanism] =
             [security::BOOTSTRAP, security::PROTOCOL, security::MECHANISM]
                 .map(|key| properties.get(key).map(|it| it.trim()));
-        table.row([Some(name), bootstrap, protocol, mechanism].map(|it| it.unwrap_or("-")));
-        rows.push(json!({ "name": name, "bootstrap": bootstrap, "protocol": protocol, "mechanism": mechanism }));
+        let is_default = default.as_deref() == Some(name);
+        table.row(
+            [Some(name), bootstrap, protocol, mechanism, is_default.then_some("yes")]
+                .map(|it| it.unwrap_or("-")),
+        );
+        rows.push(json!({
+            "name": name, "bootstrap": bootstrap, "protocol": protocol, "mechanism": mechanism,
+            "default": is_default,
+        }));
     }
     match format {
         Format::Json => output::json(&rows),

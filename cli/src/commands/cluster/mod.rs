@@ -14,6 +14,7 @@ mod change;
 mod config;
 mod features;
 mod lease;
+mod log_level;
 mod recover;
 mod show;
 mod validate_config;
@@ -63,6 +64,8 @@ enum ClusterCommand {
     Finalize(features::FinalizeArgs),
     /// Show or change broker settings
     Config(config::ConfigArgs),
+    /// Show or change the log levels of running brokers
+    LogLevel(log_level::LogLevelArgs),
     /// Validate settings without applying them
     ValidateConfig(validate_config::ValidateConfigArgs),
     /// Rebuild the metadata quorum from one stopped broker after most voters have lost their disks
@@ -111,6 +114,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Features(args) => features::features(args),
         ClusterCommand::Finalize(args) => features::finalize(args),
         ClusterCommand::Config(args) => config::run(args),
+        ClusterCommand::LogLevel(args) => log_level::run(args),
         ClusterCommand::ValidateConfig(args) => validate_config::run(args),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Kill(args) => local(args, Action::Kill, "killed"),

@@ -12,6 +12,7 @@ use client::{
 use indicatif::ProgressBar;
 
 use super::schema::{DecodeArgs, Decoder};
+use super::topic::select;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser};
@@ -36,6 +37,9 @@ pub(crate) struct ConsumeArgs {
     /// Topics to read
     #[arg(required = true)]
     topics: Vec<String>,
+    /// Read the names as regular expressions that match whole names, except those of internal topics. Topics that are created later are not read
+    #[arg(short, long)]
+    regex: bool,
     /// Join this consumer group and resume from its committed offsets
     #[arg(short, long)]
     group: Option<String>,
@@ -80,13 +84,14 @@ pub(crate) struct ConsumeArgs {
 pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     session::run(async {
         let cluster = session::cluster(&args.connect)?;
+        let topics = &select::names(&Admin::new(cluster.clone()), &args.topics, args.regex).await?;
         let mut printer = Printer::new(args, &cluster);
         let consumed = match &args.group {
             Some(group) if args.worker.queue => {
-                Box::pin(worker::run(args, cluster, group, &mut printer)).await
+                Box::pin(worker::run(args, topics, cluster, group, &mut printer)).await
             }
-            Some(group) => as_member(args, cluster, group, &mut printer).await,
-            None => alone(args, cluster, &mut printer).await,
+            Some(group) => as_member(args, topics, cluster, group, &mut printer).await,
+            None => alone(args, topics, cluster, &mut printer).await,
         };
         let written = printer.finish();
         consumed.and(written)
@@ -100,14 +105,19 @@ fn reading(args: &ConsumeArgs) -> ConsumerOptions {
     ConsumerOptions { isolation, on_out_of_range, rack, ..Default::default() }
 }
 
-async fn alone(args: &ConsumeArgs, cluster: Cluster, printer: &mut Printer) -> Result<(), Failure> {
+async fn alone(
+    args: &ConsumeArgs,
+    topics: &[String],
+    cluster: Cluster,
+    printer: &mut Printer,
+) -> Result<(), Failure> {
     let admin = Admin::new(cluster.clone());
     let reading = reading(args);
     let is_bounded = args.exit_at_end || args.until.is_some();
     let default = if is_bounded { Start::Beginning } else { Start::End };
     let from = args.from.unwrap_or(default);
     let mut offsets = BTreeMap::new();
-    for topic in &args.topics {
+    for topic in topics {
         let of = start::partitions(&admin, topic, &args.partition).await?;
         offsets.extend(start::resolve(&admin, from, &of, reading.isolation).await?);
     }
@@ -140,7 +150,7 @@ async fn alone(args: &ConsumeArgs, cluster: Cluster, printer: &mut Printer) -> R
             }
             if wants_new && clock.tick() >= look_at {
                 look_at = clock.tick() + PARTITIONS_EVERY;
-                add_partitions(&admin, args, &mut consumer).await?;
+                add_partitions(&admin, args, topics, &mut consumer).await?;
             }
         }
     };
@@ -155,11 +165,12 @@ async fn alone(args: &ConsumeArgs, cluster: Cluster, printer: &mut Printer) -> R
 async fn add_partitions(
     admin: &Admin,
     args: &ConsumeArgs,
+    topics: &[String],
     consumer: &mut Consumer,
 ) -> Result<(), Failure> {
     let known = consumer.positions();
     let mut new = BTreeSet::new();
-    for topic in &args.topics {
+    for topic in topics {
         new.extend(start::partitions(admin, topic, &[]).await?);
     }
     new.retain(|partition| !known.contains_key(partition));
@@ -204,11 +215,12 @@ fn is_at_end(
 
 async fn as_member(
     args: &ConsumeArgs,
+    topics: &[String],
     cluster: Cluster,
     group: &str,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
-    let mut options = GroupOptions::new(group, args.topics.clone());
+    let mut options = GroupOptions::new(group, topics.to_vec());
     options.start = match args.from {
         None | Some(Start::Beginning) => OffsetAt::Earliest,
         Some(Start::End) => OffsetAt::Latest,
@@ -220,7 +232,7 @@ async fn as_member(
     let admin = Admin::new(cluster.clone());
     let reading = reading(args);
     let mut all = BTreeSet::new();
-    for topic in &args.topics {
+    for topic in topics {
         all.extend(start::partitions(&admin, topic, &[]).await?);
     }
     let ends = ends(&admin, args, &all, reading.isolation).await?;

@@ -76,11 +76,7 @@ pub(crate) async fn partitions(
     topic: &str,
     only: &[i32],
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let metadata = admin.topics(Some(&[topic.to_owned()])).await?;
-    let found = metadata.topics.get(topic).ok_or_else(|| {
-        Failure::new(format!("topic {topic} does not exist"))
-            .hint("list topics with `klamm topic list`, or create one with `klamm topic create`")
-    })?;
+    let found = crate::commands::topic::select::find(admin, topic).await?;
     if let Some(missing) = only.iter().find(|index| !found.partitions.contains_key(*index)) {
         let last = found.partitions.len().saturating_sub(1);
         return Err(Failure::new(format!("topic {topic} has no partition {missing}"))

@@ -39,6 +39,7 @@ pub(super) struct WorkerArgs {
 
 pub(super) async fn run(
     args: &ConsumeArgs,
+    topics: &[String],
     cluster: Cluster,
     group: &str,
     printer: &mut Printer,
@@ -51,10 +52,10 @@ pub(super) async fn run(
         blocking(&*cluster.world().tasks, Pool::Read, move || check_command(&command)).await?;
     }
     let (admin, mut partitions) = (Admin::new(cluster.clone()), BTreeSet::new());
-    for topic in &args.topics {
+    for topic in topics {
         partitions.extend(start::partitions(&admin, topic, &[]).await?);
     }
-    let options = ShareOptions { is_strict: true, ..ShareOptions::new(group, args.topics.clone()) };
+    let options = ShareOptions { is_strict: true, ..ShareOptions::new(group, topics.to_vec()) };
     let mut worker =
         Worker { args, admin, partitions, member: ShareConsumer::new(cluster, options) };
     worker.set_start(group).await?;

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use client::{Acks, Delivered, Producer, ProducerOptions, ProducerRecord};
@@ -78,6 +79,12 @@ pub(crate) struct ProduceArgs {
     /// Disable idempotence, so retries may duplicate records; implied by --acks 0 and 1
     #[arg(long)]
     no_idempotence: bool,
+    /// Send all records in one transaction, which is committed when the input ends and aborted after an error or a signal
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new(), conflicts_with_all = ["acks", "no_idempotence"])]
+    transactional_id: Option<String>,
+    /// The time after which brokers abort the transaction
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = crate::options::duration, requires = "transactional_id")]
+    transaction_timeout: Duration,
     /// Delivery reports: text prints none, json prints one object per record
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = FormatParser)]
     output: Format,
@@ -153,7 +160,8 @@ struct DeliveredLine<'a> {
 pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     session::run(async {
         let cluster = session::cluster(&args.connect)?;
-        let world = cluster.world().clone();
+        // Dropping the world joins its threads, and one may be blocked on standard input when the command ends early.
+        let world = std::mem::ManuallyDrop::new(cluster.world().clone());
         let defaults = ProducerOptions::default();
         let options = ProducerOptions {
             acks: args.acks.into(),
@@ -168,7 +176,15 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
             cluster.retry(async || cluster.topics([args.topic.as_str()].into()).await).await?;
         let is_new = known.is_empty();
         let encoder = Box::pin(Encoder::new(&args.encoding, &cluster, &args.topic)).await?;
-        let producer = Producer::new(cluster, options);
+        let producer = match &args.transactional_id {
+            Some(id) => {
+                let timeout_ms =
+                    args.transaction_timeout.as_millis().try_into().unwrap_or(i32::MAX);
+                Box::pin(Producer::in_transaction(cluster, options, id, timeout_ms)).await?
+            }
+            None => Producer::new(cluster, options),
+        };
+        let is_transactional = args.transactional_id.is_some();
         let (deliveries, told) = mpsc::channel(UNDER_WAY_MAX);
         let (result, outcome) = tokio::sync::oneshot::channel();
         let (topic, format) = (args.topic.clone(), args.output);
@@ -178,7 +194,10 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         });
         let sent = tokio::select! {
             biased;
-            stopped = session::stop_asked() => stopped,
+            stopped = session::stop_asked() => match is_transactional {
+                true => stopped.and(Err(Failure::new("stopped before the input ended"))),
+                false => stopped,
+            },
             // A delivery failed, and the watcher reports why.
             () = deliveries.closed() => Ok(()),
             sent = send_all(args, &world, &producer, &deliveries, encoder, is_new) => sent,
@@ -195,7 +214,15 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         drop(deliveries);
         let delivered =
             outcome.await.map_err(|_| Failure::new("the delivery results are unknown"))?;
-        if let (Err(_), Ok(count @ 1..)) = (&sent, &delivered) {
+        if is_transactional {
+            let commit = sent.is_ok() && delivered.is_ok();
+            let ended = Box::pin(producer.end_transaction(commit)).await;
+            if commit {
+                ended?;
+            } else {
+                output::note("the transaction was not committed");
+            }
+        } else if let (Err(_), Ok(count @ 1..)) = (&sent, &delivered) {
             output::note(format_args!("records sent before the error: {count}"));
         }
         let count = sent.and(delivered)?;

@@ -7,6 +7,7 @@ use client::{Isolation, TopicPartition};
 
 use super::checked;
 use super::internal::Confirmation;
+use super::select::{self, Patterns};
 use crate::commands::consume::start;
 use crate::failure::Failure;
 use crate::options::Connect;
@@ -171,6 +172,12 @@ pub(super) struct DeleteArgs {
     /// Topic names
     #[arg(required = true)]
     topics: Vec<String>,
+    /// Read the names as regular expressions that match whole names, except those of internal topics. On a terminal, asks first
+    #[arg(short, long)]
+    regex: bool,
+    /// Print the names without deleting anything
+    #[arg(long)]
+    dry_run: bool,
     /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
@@ -181,12 +188,30 @@ pub(super) struct DeleteArgs {
 }
 
 pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
-    let names: BTreeSet<&String> = args.topics.iter().collect();
-    names.iter().try_for_each(|name| args.confirmation.check(name, "deleting it"))?;
+    let patterns = args.regex.then(|| Patterns::parse(&args.topics)).transpose()?;
+    let mut names: BTreeSet<String> = args.topics.iter().cloned().collect();
+    if !args.regex && !args.dry_run {
+        names.iter().try_for_each(|name| args.confirmation.check(name, "deleting it"))?;
+    }
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        for name in names {
-            match admin.delete_topic(name).await {
+        if let Some(patterns) = patterns {
+            let matching = patterns.topics(&admin).await?;
+            if matching.is_empty() && !args.if_exists {
+                return Err(select::no_match(&args.topics));
+            }
+            if !matching.is_empty() && !args.dry_run {
+                args.confirmation.check_matches(&matching)?;
+            }
+            names = matching.into_iter().collect();
+        }
+        for name in &names {
+            let result = match args.dry_run {
+                true => admin.cluster().topic(name, false).await.map(drop),
+                false => admin.delete_topic(name).await,
+            };
+            match result {
+                Ok(()) if args.dry_run => output::line(format_args!("{name} would be deleted"))?,
                 Ok(()) => output::line(format_args!("deleted {name}"))?,
                 Err(error)
                     if args.if_exists

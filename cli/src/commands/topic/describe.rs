@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use client::admin::{ConfigResource, ConfigSource, OffsetAt};
-use client::{Isolation, TopicPartition};
+use client::{Admin, Isolation, TopicPartition};
 use serde::Serialize;
 
+use super::select;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
@@ -14,8 +15,12 @@ use crate::session;
 /// Show a topic's partitions, offsets and settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct DescribeArgs {
-    /// Topic name
-    topic: String,
+    /// Topic names. With several, or with --regex, the JSON output is an array
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Read the names as regular expressions that match whole names, except those of internal topics
+    #[arg(short, long)]
+    regex: bool,
     /// Include settings that have their default value
     #[arg(short, long)]
     all: bool,
@@ -58,27 +63,31 @@ struct ConfigRow {
 
 pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
     session::run(async {
-        let described = describe(args).await?;
-        match args.output {
-            Format::Json => output::json(&described),
-            Format::Text => print(&described),
+        let (admin, mut all) = (session::admin(&args.connect)?, Vec::new());
+        for name in select::names(&admin, &args.topics, args.regex).await? {
+            all.push(describe(&admin, &name, args.all).await?);
+        }
+        match (args.output, &all[..]) {
+            (Format::Json, [only]) if !args.regex => output::json(only),
+            (Format::Json, _) => output::json(&all),
+            (Format::Text, _) => all.iter().enumerate().try_for_each(|(index, described)| {
+                if index > 0 {
+                    output::line("")?;
+                }
+                print(described)
+            }),
         }
     })
 }
 
-async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
-    let admin = session::admin(&args.connect)?;
-    let metadata = admin.topics(Some(std::slice::from_ref(&args.topic))).await?;
-    let topic = metadata.topics.get(&args.topic).ok_or_else(|| {
-        Failure::new(format!("topic {} does not exist", args.topic))
-            .hint("list topics with `klamm topic list`, or create one with `klamm topic create`")
-    })?;
+async fn describe(admin: &Admin, name: &str, with_defaults: bool) -> Result<Described, Failure> {
+    let topic = select::find(admin, name).await?;
     // A partition without a leader has no offsets to report.
     let led = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
-    let of: BTreeSet<_> = led.map(|(index, _)| TopicPartition::new(&args.topic, *index)).collect();
+    let of: BTreeSet<_> = led.map(|(index, _)| TopicPartition::new(name, *index)).collect();
     let starts = admin.list_offsets(OffsetAt::Earliest, &of, Isolation::Uncommitted).await?;
     let ends = admin.list_offsets(OffsetAt::Latest, &of, Isolation::Uncommitted).await?;
-    let resource = ConfigResource::Topic(args.topic.clone());
+    let resource = ConfigResource::Topic(name.to_owned());
     let settings = match admin.describe_configs(&resource, false).await {
         Err(error) if error.code() == Some(wire::ErrorCode::TopicAuthorizationFailed) => {
             output::warning("settings are not shown: that needs DescribeConfigs on the topic");
@@ -87,7 +96,7 @@ async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
         settings => settings?,
     };
     let partition = |(index, found): (&i32, &client::PartitionMetadata)| {
-        let key = TopicPartition::new(&args.topic, *index);
+        let key = TopicPartition::new(name, *index);
         PartitionRow {
             partition: *index,
             leader: found.leader,
@@ -98,9 +107,10 @@ async fn describe(args: &DescribeArgs) -> Result<Described, Failure> {
             end: ends.get(&key).map(|found| found.offset),
         }
     };
-    let shown = settings.into_values().filter(|s| args.all || s.source != ConfigSource::Default);
+    let shown =
+        settings.into_values().filter(|s| with_defaults || s.source != ConfigSource::Default);
     Ok(Described {
-        name: args.topic.clone(),
+        name: name.to_owned(),
         id: topic.id.to_string(),
         internal: topic.is_internal,
         partitions: topic.partitions.iter().map(partition).collect(),

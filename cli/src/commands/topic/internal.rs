@@ -1,16 +1,30 @@
-//! Confirmation before a command removes records from one of Kafka's internal topics.
+//! Confirmation before a command removes records from one of Kafka's internal topics, or topics by pattern.
 
 use crate::failure::Failure;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Confirmation {
-    /// Do not ask for confirmation for an internal topic such as __consumer_offsets
+    /// Do not ask for confirmation, such as for the internal topic __consumer_offsets
     #[arg(short, long)]
     yes: bool,
 }
 
 impl Confirmation {
+    /// Asks on a terminal before the topics that match a pattern are deleted.
+    pub(super) fn check_matches(&self, topics: &[String]) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        match output::prompt(format_args!(
+            "{}\nType yes to delete these topics: ",
+            topics.join("\n")
+        ))? {
+            Some(answer) if answer != "yes" => Err(Failure::new("cancelled; nothing was changed")),
+            _ => Ok(()),
+        }
+    }
+
     /// For an internal topic, asks on a terminal and warns in a script. `action` is a phrase such as "deleting it".
     pub(super) fn check(&self, topic: &str, action: &str) -> Result<(), Failure> {
         let content = match topic {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use client::Admin;
 use serde::Serialize;
 
+use super::select::Patterns;
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table};
@@ -13,6 +14,9 @@ use crate::session;
 /// List topics with their size.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
+    /// Only topics whose whole name matches this regular expression; may be repeated
+    #[arg(short, long, value_name = "PATTERN")]
+    regex: Vec<String>,
     /// Include internal topics such as __consumer_offsets
     #[arg(short, long)]
     internal: bool,
@@ -41,8 +45,10 @@ pub(crate) struct TopicRow {
 pub(crate) async fn gather(admin: &Admin, internal: bool) -> Result<Vec<TopicRow>, Failure> {
     let metadata = admin.topics(None).await?;
     let mut bytes: BTreeMap<String, i64> = BTreeMap::new();
-    let mut has_sizes = true;
-    for broker in metadata.brokers.keys() {
+    // A denied request would be logged as an audit warning.
+    let mut has_sizes = admin.may_describe_cluster().await?;
+    let brokers = Vec::from_iter(metadata.brokers.keys().filter(|_| has_sizes));
+    for broker in brokers {
         let dirs = match admin.describe_log_dirs(*broker).await {
             Err(error) if error.code() == Some(wire::ErrorCode::ClusterAuthorizationFailed) => {
                 has_sizes = false;
@@ -88,8 +94,10 @@ pub(crate) fn table(rows: &[TopicRow]) -> Table {
 }
 
 pub(super) fn run(args: &ListArgs) -> Result<(), Failure> {
+    let patterns = Patterns::parse(&args.regex)?;
     session::run(async {
-        let rows = gather(&session::admin(&args.connect)?, args.internal).await?;
+        let mut rows = gather(&session::admin(&args.connect)?, args.internal).await?;
+        rows.retain(|it| args.regex.is_empty() || patterns.matches(&it.name));
         match args.output {
             Format::Json => output::json(&rows),
             Format::Text => table(&rows).print(),

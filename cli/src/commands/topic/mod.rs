@@ -13,6 +13,7 @@ mod describe;
 mod internal;
 mod list;
 mod replicas;
+pub(crate) mod select;
 
 pub(crate) use list::{gather, table};
 

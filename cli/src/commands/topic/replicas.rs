@@ -99,12 +99,7 @@ pub(super) fn reassign(args: &ReassignArgs) -> Result<(), Failure> {
 pub(super) fn set_replicas(args: &SetReplicasArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
-        let names = [args.topic.clone()];
-        let metadata = admin.topics(Some(&names)).await?;
-        let topic = metadata.topics.get(&args.topic).ok_or_else(|| {
-            Failure::new(format!("topic {} does not exist", args.topic))
-                .hint("list the topics with `klamm topic list`")
-        })?;
+        let topic = &super::select::find(&admin, &args.topic).await?;
         let brokers = admin.describe_brokers().await?;
         let moves = admin.list_moves().await?;
         let to = usize::from(args.to);

@@ -1,0 +1,72 @@
+//! Finds the topics that a command line names, literally or by pattern.
+
+use client::{Admin, TopicMetadata};
+use regex_lite::Regex;
+
+use crate::failure::Failure;
+
+/// Regular expressions, each of which must match a whole name, as in a consumer's subscription.
+pub(crate) struct Patterns(Vec<Regex>);
+
+impl Patterns {
+    pub(crate) fn parse(patterns: &[String]) -> Result<Self, Failure> {
+        let compiled = patterns.iter().map(|pattern| {
+            // It must be valid by itself: `a)|(b` would escape the anchors.
+            Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$"))).map_err(
+                |error| {
+                    Failure::usage(format!("invalid regular expression {pattern:?}: {error}"))
+                        .hint("write 'orders-.*' for all names that start with orders-")
+                },
+            )
+        });
+        compiled.collect::<Result<_, _>>().map(Self)
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.iter().any(|it| it.is_match(name))
+    }
+
+    /// The matching topics in order, without internal ones.
+    pub(crate) async fn topics(&self, admin: &Admin) -> Result<Vec<String>, Failure> {
+        let topics = admin.topics(None).await?.topics.into_iter();
+        Ok(topics
+            .filter(|(name, it)| !it.is_internal && self.matches(name))
+            .map(|it| it.0)
+            .collect())
+    }
+}
+
+/// The names themselves, or with `is_regex` the topics that match them. There is at least one.
+pub(crate) async fn names(
+    admin: &Admin,
+    given: &[String],
+    is_regex: bool,
+) -> Result<Vec<String>, Failure> {
+    if !is_regex {
+        return Ok(given.to_vec());
+    }
+    let topics = Patterns::parse(given)?.topics(admin).await?;
+    if topics.is_empty() { Err(no_match(given)) } else { Ok(topics) }
+}
+
+pub(super) fn no_match(patterns: &[String]) -> Failure {
+    Failure::new(format!("no topic matches {}", patterns.join(" or ")))
+        .hint("a pattern must match the whole name, such as 'orders-.*'")
+}
+
+/// The current metadata of a topic.
+pub(crate) async fn find(admin: &Admin, name: &str) -> Result<TopicMetadata, Failure> {
+    if let Some(topic) = admin.topics(Some(&[name.to_owned()])).await?.topics.remove(name) {
+        return Ok(topic);
+    }
+    // This lookup fails if the topic was refused for another reason, such as a missing ACL.
+    let cluster = admin.cluster();
+    cluster.forget();
+    cluster.retry(async || cluster.topics([name].into()).await).await?.remove(name).ok_or_else(
+        || {
+            Failure::new(format!("topic {name} does not exist")).hint(
+                "list topics with `klamm topic list`, or create one with `klamm topic create`",
+            )
+        },
+    )
+}
