@@ -316,10 +316,10 @@ fn tools_reach_controllers_and_change_their_loggers() -> Result<()> {
         (QUORUM, "describe --status", "LeaderId:"),
         (
             "kafka.admin.ConfigCommand",
-            &format!("{loggers} --alter --add-config broker::tier=DEBUG"),
+            &format!("{loggers} --alter --add-config broker.tier=DEBUG"),
             "Completed",
         ),
-        ("kafka.admin.ConfigCommand", &format!("{loggers} --describe"), "broker::tier=DEBUG"),
+        ("kafka.admin.ConfigCommand", &format!("{loggers} --describe"), "broker.tier=DEBUG"),
     ] {
         let arguments = ["--bootstrap-controller", &bootstrap].into_iter().chain(words.split(' '));
         let said = tools.kafka.tool(class, &Vec::from_iter(arguments))?;

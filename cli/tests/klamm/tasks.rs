@@ -99,12 +99,17 @@ fn the_log_level_of_a_running_broker_changes() {
     };
     let level = || {
         let all: Vec<serde_json::Value> = serde_json::from_str(&run("-o json").out).unwrap();
-        all.into_iter().find(|it| it["logger"] == "broker::server").unwrap()["level"].clone()
+        all.into_iter().find(|it| it["logger"] == "broker.server").unwrap()["level"].clone()
     };
     assert_eq!(run("broker=trace").code, 0);
     assert_eq!(level(), "TRACE");
     broker.wait_for("TRACE");
-    assert!(run("broker::servr=debug").err.contains("unknown logger"));
+    for name in ["broker.server", "broker::server"] {
+        assert_eq!(run(&format!("{name}=warn")).code, 0);
+        assert_eq!(level(), "WARN");
+        assert_eq!(run(&format!("--unset {name}")).code, 0);
+    }
+    assert!(run("broker.servr=debug").err.contains("unknown logger"));
     assert!(run("loud").err.contains("invalid level"));
     assert_eq!(run("--unset broker").code, 0);
     assert_eq!(level(), "INFO");

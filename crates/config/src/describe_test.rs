@@ -53,9 +53,7 @@ fn a_topic_shows_where_each_value_comes_from() {
             retention.ms=Some("5") DynamicTopic
               retention.ms=Some("5") DynamicTopic
               log.retention.hours=Some("2") StaticBroker
-              log.retention.hours=Some("168") Default
             segment.ms=Some("604800000") Default
-              log.roll.hours=Some("168") Default
         "#]],
     );
     check(

@@ -1,4 +1,6 @@
 //! Serves the broker logger resource. It belongs to one node, so requests for it are not forwarded to the controller.
+//!
+//! Names have dots in place of `::`, because `kafka-configs` refuses a colon in a key.
 
 use bytes::Bytes;
 use config::Kind;
@@ -34,7 +36,7 @@ pub(super) fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let loggers = levels(call, node)?.map(LogLevels::all).unwrap_or_default();
     let described = loggers.into_iter().map(|(logger, level)| DescribeConfigsResourceResult {
-        name: logger.into(),
+        name: logger.replace("::", ".").into(),
         value: Some(level.into()),
         config_source: DYNAMIC_BROKER_LOGGER,
         config_type: Kind::String.code(),
@@ -53,10 +55,11 @@ pub(super) fn alter(
     let levels = levels(call, &resource.resource_name)?;
     let levels =
         levels.ok_or_else(|| invalid("the program that embeds this broker controls its logs"))?;
-    let changes = resource.configs.iter().map(|it| {
+    let modules = Vec::from_iter(resource.configs.iter().map(|it| it.name.replace('.', "::")));
+    let changes = resource.configs.iter().zip(&modules).map(|(it, module)| {
         match (ConfigOperation::from_code(it.config_operation), it.value.as_deref()) {
-            (Some(ConfigOperation::Set), Some(level)) => Ok((&*it.name, Some(level))),
-            (Some(ConfigOperation::Delete), _) => Ok((&*it.name, None)),
+            (Some(ConfigOperation::Set), Some(level)) => Ok((module.as_str(), Some(level))),
+            (Some(ConfigOperation::Delete), _) => Ok((module.as_str(), None)),
             _ => Err(invalid("a logger can only be set to a level or deleted")),
         }
     });

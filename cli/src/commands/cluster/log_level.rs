@@ -12,7 +12,7 @@ use crate::session;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "A change lasts until the broker restarts.")]
 pub(super) struct LogLevelArgs {
-    /// Levels to set, such as broker::replication=debug. A level alone sets the logger root
+    /// Levels to set, such as broker.replication=debug. A level alone sets the logger root
     #[arg(value_name = "[LOGGER=]LEVEL")]
     levels: Vec<String>,
     /// Only this broker [default: all running brokers]
