@@ -60,7 +60,7 @@ fn both_sides_reject_missing_foreign_and_expired_certificates() {
                 ClientSecurity { server_name: Some("other".into()), ..valid.clone() },
                 "not valid for name",
             ),
-            (ClientSecurity::default(), "closed the connection"),
+            (ClientSecurity::default(), "the listener uses TLS"),
         ] {
             let error = rejection(cluster, &security).await;
             assert!(error.contains(expected), "{expected}: {error}");
