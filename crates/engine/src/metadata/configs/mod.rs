@@ -209,7 +209,7 @@ impl Controller<'_> {
         match resource {
             Resource::Topic(_) => self.settings.validate_topic(overrides)?,
             Resource::Group(_) | Resource::GroupAuthors(_) => {
-                self.settings.validate_group(overrides)?
+                self.settings.validate_group(overrides)?;
             }
             Resource::ClientMetrics(name) => drop(Subscription::parse(name, overrides)?),
             Resource::AllBrokers => {
