@@ -1,8 +1,12 @@
 //! `ssl.principal.mapping.rules`: maps a certificate's subject to a user name (KIP-371).
 
+use patterns::{Captures, Java, Matcher};
 use regex_lite::Regex;
 
 use crate::{Certificate, Error};
+
+/// The steps for applying all rules to one subject, which take a few milliseconds.
+const STEPS_MAX: usize = 2_000_000;
 
 /// The name of an authenticated user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +27,7 @@ impl From<&str> for UserName {
 pub struct PrincipalMapping(Vec<Rule>);
 
 struct Rule {
-    pattern: Regex,
+    pattern: Matcher,
     replacement: String,
     case: fn(&str) -> String,
 }
@@ -31,27 +35,20 @@ struct Rule {
 impl PrincipalMapping {
     /// Parses a comma-separated list of `DEFAULT` and `RULE:pattern/replacement/[LU]`.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let regex = |pattern: &str| Regex::new(pattern).map_err(Error::new);
-        let syntax =
-            regex(r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)")?;
-        let reference = regex(r"\\(.)|\$(\d)")?;
+        let syntax = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)";
+        let syntax = Regex::new(syntax).map_err(Error::new)?;
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() || rules.is_empty() {
             let found = syntax.captures(rest).ok_or_else(|| {
                 Error::new(format!("expected DEFAULT or RULE:pattern/replacement/[LU] at {rest:?}"))
             })?;
             let part = |index, default| found.get(index).map_or(default, |part| part.as_str());
-            // Translates Java's replacement syntax, in which `$1a` is group 1 followed by a letter.
-            let replacement =
-                reference.replace_all(part(2, "$0"), |it: &regex_lite::Captures<'_>| {
-                    match it.get(1) {
-                        Some(escaped) => escaped.as_str().replace('$', "$$"),
-                        None => format!("${{{}}}", &it[2]),
-                    }
-                });
+            let pattern = part(1, "(?s)^.*");
+            let parsed = Java::parse(pattern)
+                .map_err(|error| Error::new(format!("invalid pattern {pattern}: {error}")))?;
             rules.push(Rule {
-                pattern: regex(&format!("^(?:{})$", part(1, "(?s:.*)")))?,
-                replacement: replacement.into_owned(),
+                pattern: parsed.matcher(),
+                replacement: part(2, "$0").to_owned(),
                 case: match part(3, "") {
                     "L" => str::to_lowercase,
                     "U" => str::to_uppercase,
@@ -68,24 +65,76 @@ impl PrincipalMapping {
         self.map(&certificate.subject, &certificate.legacy_subject)
     }
 
-    fn map(&self, subject: &str, legacy_subject: &str) -> Result<UserName, Error> {
-        let found = self.0.iter().find_map(|rule| {
-            let legacy = rule.apply(legacy_subject).map(|it| it.replace(r"\=", "="));
-            let name = rule.apply(subject).or_else(|| legacy.clone())?;
-            Some(UserName { legacy: legacy.filter(|it| *it != name && !it.is_empty()), name })
-        });
-        found.filter(|it| !it.name.is_empty()).ok_or_else(|| {
+    /// The user name for a subject, given as Java writes it and in its legacy form.
+    pub fn map(&self, subject: &str, legacy_subject: &str) -> Result<UserName, Error> {
+        let failed = |cause: &str| {
             Error::new(format!(
-                "ssl.principal.mapping.rules gives no name for the subject {subject:?}"
+                "ssl.principal.mapping.rules gives no name for the subject {subject:?}{cause}"
             ))
-        })
+        };
+        let steps = &mut { STEPS_MAX };
+        // A rule that cannot be decided must not be skipped, because a later one could give more rights.
+        let found =
+            self.0.iter().find_map(|rule| rule.apply(subject, legacy_subject, steps).transpose());
+        let found = found.transpose().map_err(|error| failed(&format!(": {error}")))?;
+        found.filter(|it| !it.name.is_empty()).ok_or_else(|| failed(""))
     }
 }
 
 impl Rule {
-    fn apply(&self, subject: &str) -> Option<String> {
-        let is_match = self.pattern.is_match(subject);
-        is_match.then(|| (self.case)(&self.pattern.replace(subject, &self.replacement)))
+    fn apply(
+        &self,
+        subject: &str,
+        legacy_subject: &str,
+        steps: &mut usize,
+    ) -> Result<Option<UserName>, patterns::Error> {
+        let legacy = self.pattern.matches(legacy_subject, steps)?.map(|captures| {
+            (self.case)(&self.legacy_name(legacy_subject, &captures)).replace(r"\=", "=")
+        });
+        // As in Kafka, the whole subject must match, but then every match in it is replaced.
+        let replaced = match self.pattern.matches(subject, steps)? {
+            None => None,
+            Some(captures) => match self.pattern.replace_all(subject, &self.escaped(), steps) {
+                Err(patterns::Error::Invalid(_)) => Some(self.legacy_name(subject, &captures)),
+                result => Some(result?),
+            },
+        };
+        let name = replaced.map(|it| (self.case)(&it)).or_else(|| legacy.clone());
+        Ok(name.map(|name| UserName {
+            legacy: legacy.filter(|it| *it != name && !it.is_empty()),
+            name,
+        }))
+    }
+
+    /// The replacement, in which Kafka takes a reference to a group that does not exist for text.
+    fn escaped(&self) -> String {
+        let (mut out, mut rest) = (String::new(), self.replacement.chars().peekable());
+        let group_count = self.pattern.group_count();
+        while let Some(character) = rest.next() {
+            let group = rest.peek().and_then(|it| it.to_digit(10)).unwrap_or(0) as usize;
+            if character == '$' && group_count > 0 && group > group_count {
+                out.push('\\');
+            }
+            out.push(character);
+            out.extend(rest.next_if(|_| character == '\\'));
+        }
+        out
+    }
+
+    /// Earlier releases replaced only the whole subject, and dropped a reference to a group that does not exist.
+    fn legacy_name(&self, subject: &str, captures: &Captures) -> String {
+        let (mut out, mut rest) = (String::new(), self.replacement.chars().peekable());
+        while let Some(character) = rest.next() {
+            match rest.next_if(|it| character == '\\' || (character == '$' && it.is_ascii_digit()))
+            {
+                Some(digit) if character == '$' => {
+                    let range = captures.get(digit as usize - '0' as usize).cloned().flatten();
+                    out += range.map_or("", |it| &subject[it]);
+                }
+                escaped => out.push(escaped.unwrap_or(character)),
+            }
+        }
+        out
     }
 }
 
@@ -115,6 +164,30 @@ mod tests {
         assert_eq!(names("RULE:EMAIL=(.*),.*/$1/,DEFAULT", subject), ["a@b"]);
         assert_eq!(names("RULE:1.2.840.*,CN=(.*)/$1/,DEFAULT", subject), ["c"]);
         assert_eq!(names("RULE:CN=(.*)/$1/", r"CN=a\\=="), [r"a\\\=\=", r"a\\=="]);
+    }
+
+    #[test]
+    fn rules_are_in_the_dialect_of_java() {
+        for (rule, subject, expected) in [
+            (r"RULE:^CN=([\w-.]+)$/$1/", "CN=a-b.c", &["a-b.c"][..]),
+            (r"RULE:^CN=(\p{L}+)$/$1/", "CN=Zoë", &["Zoë"]),
+            (r"RULE:^CN=(?!admin)(.*)$/$1/,DEFAULT", "CN=admin", &["CN=admin"]),
+            (r"RULE:^CN=(?<user>.*)$/${user}/", "CN=a", &["a", "${user}"]),
+            // The second name is that of earlier releases.
+            (r"RULE:^CN=(.*)$/$1$4/", "CN=a", &["a$4", "a"]),
+            (r"RULE:.*/guest/", "CN=a", &["guestguest", "guest"]),
+            (r"RULE:^CN=(.*)$/$1$/", "CN=a", &["a$"]),
+        ] {
+            assert_eq!(names(rule, subject), expected, "{rule}");
+        }
+    }
+
+    #[test]
+    fn a_rule_that_takes_too_long_refuses_the_subject() {
+        let subject = format!("CN={}", "a".repeat(64));
+        let mapping = PrincipalMapping::parse("RULE:CN=(a+)+b/x/,DEFAULT").unwrap();
+        let error = mapping.map(&subject, &subject).unwrap_err();
+        assert!(error.to_string().ends_with("too many steps"), "{error}");
     }
 
     #[test]

@@ -50,6 +50,10 @@ impl Budget {
         self.granted - self.remaining
     }
 
+    pub(crate) fn remaining(&self) -> usize {
+        self.remaining
+    }
+
     /// Whether an operation may have failed for lack of steps.
     pub fn is_exhausted(&self) -> bool {
         self.remaining == 0

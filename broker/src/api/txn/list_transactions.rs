@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::txn::{State, Transactions};
-use regex_lite::{Regex, RegexBuilder};
+use patterns::Re2;
 use wire::list_transactions::response::TransactionState;
 use wire::{ErrorCode, ListTransactionsRequest, ListTransactionsResponse, Str};
 use world::tasks::{Pool, blocking};
@@ -91,18 +91,16 @@ async fn list(
     }
     let Some(pattern) = pattern else { return Ok(listed) };
     let matching = move || {
-        listed.retain(|it| pattern.is_match(&it.transactional_id));
+        listed.retain(|it| pattern.matches(&it.transactional_id));
         listed
     };
     Ok(blocking(&*call.node().world.tasks, Pool::Read, matching).await)
 }
 
 /// Compiles a pattern that must match a whole id.
-fn compile(pattern: &str) -> Option<Regex> {
+fn compile(pattern: &str) -> Option<Re2> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return None;
     }
-    let build = |text: &str| RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build().ok();
-    // Unbalanced parentheses could become valid inside the group.
-    build(pattern).and(build(&format!("^(?:{pattern})$")))
+    Re2::new(pattern, &[PATTERN_BYTES_MAX]).ok()
 }

@@ -4,13 +4,13 @@
 //! What cannot be shown to be accepted is incompatible. There are two exceptions: the branches of a `oneOf` are
 //! assumed not to overlap, and a property with a default may become required.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use regex_lite::Regex;
 use serde_json::Value;
 
 use super::constraints::{Case, TYPES, allows_type, allows_value, stricter_unless, type_of};
 use super::graph::{Graph, Node};
+use super::pattern::Pattern;
 use crate::error::{bail, ensure};
 use crate::{Budget, Error, Result};
 
@@ -19,15 +19,8 @@ const STEPS_DEEP_MAX: usize = 256;
 
 pub(super) fn can_read(reader: &Graph, writer: &Graph, budget: &mut Budget) -> Result {
     let (reader, writer) = (&reader.nodes[..], &writer.nodes[..]);
-    Comparison {
-        reader,
-        writer,
-        budget,
-        open: BTreeSet::new(),
-        patterns: BTreeMap::new(),
-        depth: 0,
-    }
-    .check(&[0], 0)
+    Comparison { reader, writer, budget, open: BTreeSet::new(), uses_defaults: true, depth: 0 }
+        .check(&[0], 0)
 }
 
 struct Comparison<'a> {
@@ -36,7 +29,8 @@ struct Comparison<'a> {
     budget: &'a mut Budget,
     /// Comparisons in progress. A recursive schema may assume that they succeed.
     open: BTreeSet<(Vec<usize>, usize)>,
-    patterns: BTreeMap<&'a str, Regex>,
+    /// Whether the reader fills in missing properties.
+    uses_defaults: bool,
     depth: usize,
 }
 
@@ -113,9 +107,8 @@ impl<'a> Comparison<'a> {
     fn check_keywords(&mut self, case: &Case<'_>, reader: &'a Node) -> Result {
         ensure!(!is_false(reader), "the writer allows it, and the reader does not");
         case.check(reader)?;
-        match (case.kind, case.value, reader.get("pattern")) {
-            (_, Some(Value::String(text)), Value::String(pattern))
-                if self.matches(pattern, text)? => {}
+        match (case.kind, case.value, &reader.pattern) {
+            (_, Some(Value::String(text)), Some(pattern)) if self.matches(pattern, text)? => {}
             ("string", ..) => case.check_equal(reader, "pattern")?,
             ("array", ..) => self.check_items(case, reader)?,
             ("object", ..) => {
@@ -130,8 +123,8 @@ impl<'a> Comparison<'a> {
         let overlaps = |it: &Node| {
             allows_type(it, case.kind) && case.value.is_none_or(|value| allows_value(it, value))
         };
-        if reader.all("not").any(|it| overlaps(&self.reader[it])) {
-            self.check_unchanged(case, reader, &["not"])?;
+        if let Some(excluded) = reader.all("not").find(|it| overlaps(&self.reader[*it])) {
+            self.check_not(case, excluded)?;
         }
         self.check_unchanged(case, reader, &["if", "then", "else"])
     }
@@ -168,7 +161,38 @@ impl<'a> Comparison<'a> {
                 })?;
             }
         }
-        self.check_unchanged(case, reader, &["contains", "minContains", "maxContains"])
+        self.check_contains(case, reader)
+    }
+
+    fn check_contains(&mut self, case: &Case<'_>, reader: &Node) -> Result {
+        let Some(read) = reader.all("contains").next() else { return Ok(()) };
+        let bounds = |node: &Node| {
+            let bound = |keyword, default| node.get(keyword).as_f64().unwrap_or(default);
+            (bound("minContains", 1.0), bound("maxContains", f64::INFINITY))
+        };
+        let (min, max) = bounds(reader);
+        let (mut has_enough, mut has_few) = (min == 0.0, case.most("maxItems") <= max);
+        for writer in case.nodes {
+            let Some(written) = writer.all("contains").next() else { continue };
+            let (least, most) = bounds(writer);
+            has_enough = has_enough || (least >= min && self.check(&[written], read).is_ok());
+            has_few = has_few || (most <= max && self.are_equal(vec![(written, read)])?);
+        }
+        stricter_unless(has_enough && has_few, "contains")
+    }
+
+    /// The writer must exclude all that the reader does, so the two swap their roles.
+    fn check_not(&mut self, case: &Case<'_>, excluded: usize) -> Result {
+        let mut swapped = Comparison {
+            reader: self.writer,
+            writer: self.reader,
+            budget: self.budget,
+            open: BTreeSet::new(),
+            uses_defaults: false,
+            depth: self.depth,
+        };
+        let mut written = case.nodes.iter().flat_map(|it| it.all("not"));
+        stricter_unless(written.any(|it| swapped.check(&[excluded], it).is_ok()), "not")
     }
 
     fn check_required(&mut self, case: &Case<'_>, reader: &Node) -> Result {
@@ -176,7 +200,8 @@ impl<'a> Comparison<'a> {
         let present: BTreeSet<_> =
             case.nodes.iter().flat_map(|it| strings(it.get("required"))).collect();
         for name in strings(reader.get("required")).filter(|name| !present.contains(name)) {
-            if !reader.property(name).is_some_and(|it| self.reader[it].has_default) {
+            let has_default = reader.property(name).is_some_and(|it| self.reader[it].has_default);
+            if !(has_default && self.uses_defaults) {
                 return Err(
                     Error::new("only the reader requires it, and it has no default").at(name)
                 );
@@ -192,7 +217,13 @@ impl<'a> Comparison<'a> {
             let is_implied = strings(wanted).all(|it| present.contains(it) || implied.contains(it));
             stricter_unless(is_implied, "dependency").map_err(|error| error.at(name))?;
         }
-        self.check_unchanged(case, reader, &["dependentSchemas"])?;
+        for (name, read) in reader.named("dependentSchemas") {
+            let all = case.nodes.iter().flat_map(|it| it.named("dependentSchemas"));
+            self.budget.spend(all.clone().count())?;
+            let written: Vec<_> = all.filter(|it| it.0 == *name).map(|it| it.1).collect();
+            stricter_unless(self.check(&written, *read).is_ok(), "dependency")
+                .map_err(|error| error.at(name))?;
+        }
         self.check_unchanged(case, reader, &["propertyNames"])
     }
 
@@ -254,8 +285,8 @@ impl<'a> Comparison<'a> {
     fn subschemas(&mut self, node: &'a Node, name: &str, is_reader: bool) -> Result<Vec<usize>> {
         self.budget.spend(1)?;
         let mut found = Vec::from_iter(node.property(name));
-        for (pattern, child) in node.named("patternProperties") {
-            found.extend(self.matches(pattern, name)?.then_some(*child));
+        for (pattern, child) in node.name_patterns.iter().zip(node.all("patternProperties")) {
+            found.extend(self.matches(pattern, name)?.then_some(child));
         }
         if found.is_empty() {
             found.extend(additional(node).or(self.unevaluated_property(
@@ -293,15 +324,10 @@ impl<'a> Comparison<'a> {
         Ok(Some(child))
     }
 
-    fn matches(&mut self, pattern: &'a str, text: &str) -> Result<bool> {
-        self.budget.spend(1 + text.len())?;
-        if !self.patterns.contains_key(pattern) {
-            let Ok(regex) = Regex::new(pattern) else {
-                bail!("the pattern {pattern:?} cannot be compared")
-            };
-            self.patterns.insert(pattern, regex);
-        }
-        Ok(self.patterns[pattern].is_match(text))
+    fn matches(&mut self, pattern: &Pattern, text: &str) -> Result<bool> {
+        self.budget.spend(1)?;
+        pattern.charge(text, false, self.budget)?;
+        Ok(pattern.allows(&text.into()))
     }
 
     /// If the reader has the first of `keywords`, the writer must agree on all of them.

@@ -8,21 +8,11 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::graph::{ANY_CHILD, Graph, Node};
-use super::pattern;
 use crate::{Budget, Result};
 
 pub(super) const STEPS_PER_VALUE: usize = 10;
 
-/// Up to this size, a pattern costs a few steps per byte whatever the input. Each further part of it adds one.
-const SMALL_PATTERN_SIZE: usize = 32;
-
 const EXPLANATION_STEPS_MAX: usize = 200_000;
-
-/// The steps for matching one byte against a pattern.
-pub(super) fn steps_per_byte(pattern: &str) -> usize {
-    // A larger pattern does not compile.
-    4 + pattern::size(pattern).min(1 << 20).saturating_sub(SMALL_PATTERN_SIZE)
-}
 
 pub(super) fn charge(graph: &Graph, document: &Value, budget: &mut Budget) -> Result {
     Estimate { graph, budget, is_cached: true }.value(vec![0], "", document).map(drop)
@@ -57,8 +47,11 @@ impl Estimate<'_> {
         let members = value.as_object().into_iter().flatten().map(|(key, it)| (key.as_str(), it));
         let items = value.as_array().into_iter().flatten().map(|it| ("", it));
         for (index, (key, child)) in members.chain(items).enumerate() {
-            let per_byte: usize = nodes.iter().map(|it| it.name_pattern_steps).sum();
-            self.budget.spend(nodes.len() + per_byte.saturating_mul(key.len()))?;
+            self.budget.spend(nodes.len())?;
+            for pattern in nodes.iter().flat_map(|it| &it.name_patterns) {
+                self.budget.spend(1)?;
+                pattern.charge(key, self.graph.names_backtrack, self.budget)?;
+            }
             let own = |node: &Node| {
                 if value.is_array() {
                     node.all("prefixItems").nth(index)
@@ -73,11 +66,16 @@ impl Estimate<'_> {
             )?;
         }
         for node in nodes {
-            let matching = text_bytes.saturating_mul(node.pattern_steps).max(text_bytes / 16);
+            if let Some(pattern) = &node.pattern {
+                pattern.charge(value.as_str().unwrap_or_default(), false, self.budget)?;
+                // The node may be part of `propertyNames`.
+                pattern.charge(key, false, self.budget)?;
+            }
+            let reading = text_bytes / 16;
             let comparing =
                 if *node.get("uniqueItems") == true { size * STEPS_PER_VALUE } else { 0 };
             self.budget
-                .spend(node.bytes / 16 + node.named("properties").len() + matching + comparing)?;
+                .spend(node.bytes / 16 + node.named("properties").len() + reading + comparing)?;
         }
         Ok(size)
     }

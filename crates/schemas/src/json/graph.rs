@@ -1,18 +1,25 @@
 //! A JSON Schema as a graph of subschemas, with references resolved, annotations dropped and the drafts unified.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use jsonschema::{Draft, Registry};
 use serde_json::{Map, Value, json};
 
 use super::BASE;
-use super::cost::steps_per_byte;
+use super::pattern::Pattern;
 use crate::error::{bail, ensure};
 use crate::limits::Elements;
 use crate::{Error, Result};
 
 /// The longest chain of references and combinators that applies to one value.
 const CHAIN_MAX: usize = 32;
+const PATTERNS_MAX: usize = 100;
+const COMPILED_PATTERN_BYTES_MAX: usize = 512 << 10;
+/// A schema with few patterns may share this among them instead.
+const SHARED_PATTERN_BYTES_MAX: usize = 4 << 20;
+/// The backtracking matchers of all patterns.
+const MATCHER_BYTES_MAX: usize = 8 << 20;
 
 /// Keywords whose subschemas apply to the same value.
 const IN_PLACE: [&str; 8] =
@@ -53,6 +60,9 @@ const ASSERTIONS: [&str; 20] = [
 /// The root is node 0.
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
+    pub(super) patterns: BTreeMap<String, Arc<Pattern>>,
+    /// Whether one of the `patternProperties` needs backtracking. Then all of them use it.
+    pub(super) names_backtrack: bool,
 }
 
 #[derive(Default)]
@@ -64,9 +74,9 @@ pub(super) struct Node {
     pub(super) has_default: bool,
     /// The size of `assertions` as text.
     pub(super) bytes: usize,
-    /// The steps per byte for matching its `pattern`, and for matching all of its `patternProperties`.
-    pub(super) pattern_steps: usize,
-    pub(super) name_pattern_steps: usize,
+    pub(super) pattern: Option<Arc<Pattern>>,
+    /// The patterns of its `patternProperties`, in their order.
+    pub(super) name_patterns: Vec<Arc<Pattern>>,
 }
 
 impl Node {
@@ -143,12 +153,10 @@ impl Graph {
             }
             node.children.entry("properties").and_modify(|it| it.sort());
             node.bytes = node.assertions.values().map(|it| it.to_string().len()).sum();
-            node.pattern_steps = node.get("pattern").as_str().map_or(0, steps_per_byte);
-            node.name_pattern_steps =
-                node.named("patternProperties").iter().map(|it| steps_per_byte(&it.0)).sum();
             nodes.push(node);
         }
-        let graph = Self { nodes };
+        let mut graph = Self { nodes, patterns: BTreeMap::new(), names_backtrack: false };
+        graph.compile_patterns()?;
         let mut heights = vec![0; graph.nodes.len()];
         (0..heights.len())
             .try_for_each(|node| graph.chain_height(node, 0, &mut heights).map(drop))?;
@@ -170,20 +178,38 @@ impl Graph {
         Ok(heights[node])
     }
 
-    /// The number of different regular expressions.
-    pub(super) fn patterns(&self) -> usize {
-        let of_names = self
-            .nodes
-            .iter()
-            .flat_map(|it| it.named("patternProperties"))
-            .map(|(pattern, _)| pattern.as_str());
-        self.nodes
-            .iter()
-            .filter_map(|it| it.get("pattern").as_str())
-            .chain(of_names)
-            .collect::<BTreeSet<_>>()
-            .len()
+    fn compile_patterns(&mut self) -> Result {
+        let of_names = self.nodes.iter().flat_map(|it| it.named("patternProperties"));
+        let of_strings = self.nodes.iter().filter_map(|it| it.get("pattern").as_str());
+        let texts: BTreeSet<_> = of_strings.chain(of_names.map(|it| it.0.as_str())).collect();
+        ensure!(texts.len() <= PATTERNS_MAX, "more than {PATTERNS_MAX} different patterns");
+        let (bytes_max, mut matcher_bytes) = (compiled_pattern_bytes_max(texts.len()), 0);
+        for text in texts {
+            let pattern = Pattern::new(text, bytes_max)?;
+            matcher_bytes += pattern.matcher_bytes();
+            ensure!(matcher_bytes <= MATCHER_BYTES_MAX, "the patterns are too large");
+            self.patterns.insert(text.to_owned(), Arc::new(pattern));
+        }
+        for node in &mut self.nodes {
+            let compiled = |text: &str| Arc::clone(&self.patterns[text]);
+            node.pattern = node.get("pattern").as_str().map(compiled);
+            node.name_patterns =
+                node.named("patternProperties").iter().map(|it| compiled(&it.0)).collect();
+            self.names_backtrack |= node.name_patterns.iter().any(|it| !it.is_linear());
+        }
+        Ok(())
     }
+
+    /// The keys of all `patternProperties`.
+    pub(super) fn name_patterns(&self) -> impl Iterator<Item = (&str, &Pattern)> {
+        let keys = self.nodes.iter().flat_map(|it| it.named("patternProperties"));
+        keys.map(|(text, _)| (text.as_str(), &*self.patterns[text]))
+    }
+}
+
+/// The limit for each of `count` patterns.
+pub(super) fn compiled_pattern_bytes_max(count: usize) -> usize {
+    COMPILED_PATTERN_BYTES_MAX.max(SHARED_PATTERN_BYTES_MAX / count.max(1))
 }
 
 /// A keyword, a name and a subschema.

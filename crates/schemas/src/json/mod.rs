@@ -6,15 +6,18 @@ mod cost;
 mod dialect;
 mod graph;
 mod pattern;
+mod pattern_size;
+mod validator;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use jsonschema::error::ValidationErrorKind;
-use jsonschema::{Draft, PatternCache, PatternOptions, Registry, Retrieve, Uri, ValidationError};
+use jsonschema::{Draft, Registry, Retrieve, Uri, ValidationError};
 use serde_json::Value;
 
+use self::dialect::Renames;
 use self::graph::Graph;
-use crate::error::{bail, ensure};
+use crate::error::bail;
 use crate::limits::{
     RESOLVED_BYTES_MAX, check_name, invalid_json, mark_strings, measure_json, parse_json,
 };
@@ -22,44 +25,41 @@ use crate::{Budget, Dependency, Error, Result};
 
 /// The URI of a schema without an `$id`.
 const BASE: &str = "schema://registry/";
-const PATTERNS_MAX: usize = 100;
-const COMPILED_PATTERN_BYTES_MAX: usize = 512 << 10;
-/// A schema with few patterns may share this among them instead.
-const SHARED_PATTERN_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct Plan {
     graph: Graph,
     validator: jsonschema::Validator,
 }
 
-impl Plan {
-    pub(crate) fn new(document: &Value, dependencies: &[Dependency<'_>]) -> Result<Self> {
-        let document = &dialect::adapt(document.clone());
-        let draft = Draft::Draft7.detect(document);
-        check_paths(document, 0)?;
+/// A schema and its references, in the form that the library accepts.
+struct Resolved {
+    document: Value,
+    draft: Draft,
+    registry: Registry<'static>,
+}
+
+impl Resolved {
+    fn new(document: &Value, dependencies: &[Dependency<'_>], renames: Renames) -> Result<Self> {
+        let document = dialect::adapt(document.clone(), &renames);
+        let draft = Draft::Draft7.detect(&document);
+        check_paths(&document, 0)?;
         let sources =
             dependencies.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned()));
-        let references = References { sources: sources.collect(), loaded: AtomicUsize::new(0) };
-        let registry = Registry::new().draft(draft).retriever(references).add(BASE, document);
+        let references =
+            References { sources: sources.collect(), loaded: AtomicUsize::new(0), renames };
+        let registry =
+            Registry::new().draft(draft).retriever(references).add(BASE, document.clone());
         let registry =
             registry.and_then(jsonschema::RegistryBuilder::prepare).map_err(Error::new)?;
-        let graph = Graph::new(&registry, draft)?;
-        ensure!(graph.patterns() <= PATTERNS_MAX, "more than {PATTERNS_MAX} different patterns");
-        let patterns = PatternOptions::regex()
-            .size_limit(
-                COMPILED_PATTERN_BYTES_MAX.max(SHARED_PATTERN_BYTES_MAX / graph.patterns().max(1)),
-            )
-            .dfa_size_limit(COMPILED_PATTERN_BYTES_MAX);
-        let options = jsonschema::options()
-            .offline()
-            .with_draft(draft)
-            .with_base_uri(BASE)
-            .with_registry(&registry)
-            .with_pattern_options(patterns)
-            .with_pattern_cache(PatternCache::new())
-            .without_content_media_type_support("application/json")
-            .should_validate_formats(false);
-        let validator = options.build(document).map_err(|error| invalid_schema(&error))?;
+        Ok(Self { document, draft, registry })
+    }
+}
+
+impl Plan {
+    pub(crate) fn new(document: &Value, dependencies: &[Dependency<'_>]) -> Result<Self> {
+        let resolved = Resolved::new(document, dependencies, Renames::new())?;
+        let graph = Graph::new(&resolved.registry, resolved.draft)?;
+        let validator = validator::build(&resolved, &graph, dependencies)?;
         Ok(Self { graph, validator })
     }
 
@@ -90,16 +90,9 @@ impl Plan {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        (self.graph.nodes.len() << 11) + (self.graph.patterns() << 16)
+        (self.graph.nodes.len() << 11)
+            + self.graph.patterns.values().map(|it| (1 << 16) + it.matcher_bytes()).sum::<usize>()
     }
-}
-
-fn invalid_schema(error: &ValidationError<'_>) -> Error {
-    let mut reason = error.to_string();
-    if reason.ends_with("\"regex\"") {
-        reason += "; lookaround, backreferences and very large patterns are not supported";
-    }
-    locate(error, Error::new(reason))
 }
 
 fn locate(error: &ValidationError<'_>, reason: Error) -> Error {
@@ -136,6 +129,7 @@ struct References {
     sources: Vec<(String, String)>,
     /// Many URIs can resolve to one reference, and each loads a copy.
     loaded: AtomicUsize,
+    renames: Renames,
 }
 
 impl Retrieve for References {
@@ -156,6 +150,6 @@ impl Retrieve for References {
         if self.loaded.fetch_add(text.len(), Ordering::Relaxed) > RESOLVED_BYTES_MAX {
             return Err(format!("the references are larger than {RESOLVED_BYTES_MAX} bytes").into());
         }
-        Ok(dialect::adapt(parse_json(text.as_bytes())?))
+        Ok(dialect::adapt(parse_json(text.as_bytes())?, &self.renames))
     }
 }

@@ -80,7 +80,7 @@ fn schemas() {
     refused(Protobuf, &proto(r#"import "default"; message M {}"#), "cycle");
     refused(Json, r##"{"allOf":[{"$ref":"#"}]}"##, "loop");
     refused(Json, &chain(5000, "@", "{}"), "chain");
-    refused(Json, r#"{"pattern":"((a{999}){999}){999}"}"#, "regex");
+    refused(Json, r#"{"patternProperties":{"((a{999}){999}){999}":{}}}"#, "is too complex");
     refused(
         Json,
         &format!(r#"{{"anyOf":[{}]}}"#, list(101, ",", |n| format!(r#"{{"pattern":"{n}"}}"#))),

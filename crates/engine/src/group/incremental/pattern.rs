@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use regex_lite::{Regex, RegexBuilder};
+use patterns::Re2;
 use wire::acl::{Operation, ResourceType};
 
 use super::{HeartbeatError, Principal};
@@ -21,8 +21,7 @@ const SCAN_BUDGET: usize = 1 << 29;
 
 #[derive(Debug)]
 pub(super) struct Pattern {
-    regex: Regex,
-    size: usize,
+    regex: Re2,
     /// The result of the last complete scan.
     pub(super) topics: BTreeSet<Arc<str>>,
     /// The last name that the running scan has tested, and its matches so far.
@@ -41,29 +40,17 @@ impl Pattern {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(invalid(format!("it is longer than {MAX_PATTERN_BYTES} bytes")));
         }
-        let mut cause = String::new();
-        for size in SIZE_LIMITS {
-            let build = |text: &str| RegexBuilder::new(text).size_limit(size).build();
-            // It must be valid by itself: `a)|(b` would escape the anchors.
-            match build(pattern).and_then(|_| build(&format!("^(?:{pattern})$"))) {
-                Ok(regex) => {
-                    return Ok(Self {
-                        regex,
-                        size,
-                        topics: BTreeSet::new(),
-                        scan: None,
-                        checked_version: None,
-                        inputs: None,
-                    });
-                }
-                Err(error) => cause = error.to_string(),
-            }
-        }
-        Err(invalid(cause))
+        Ok(Self {
+            regex: Re2::new(pattern, &SIZE_LIMITS).map_err(|error| invalid(error.to_string()))?,
+            topics: BTreeSet::new(),
+            scan: None,
+            checked_version: None,
+            inputs: None,
+        })
     }
 
     pub(super) fn bytes(&self) -> usize {
-        2 * self.size + 32 * self.topics.len()
+        2 * self.regex.size() + 32 * self.topics.len()
     }
 
     pub(super) fn is_scanning(&self) -> bool {
@@ -98,10 +85,10 @@ impl Pattern {
         };
         let mut work = 0;
         for name in image.topics().map(|it| &it.name).skip_while(|name| **name <= last) {
-            if self.regex.is_match(name) && may_describe(name) {
+            if self.regex.matches(name) && may_describe(name) {
                 matches.insert(Arc::clone(name));
             }
-            work += self.size * name.len();
+            work += self.regex.size() * name.len();
             if work >= SCAN_BUDGET {
                 self.scan = Some((Arc::clone(name), matches));
                 return false;

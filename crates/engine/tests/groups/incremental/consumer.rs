@@ -98,7 +98,7 @@ fn with_pattern(id: &str, pattern: &str) -> Heartbeat {
 
 #[test]
 fn a_pattern_matches_whole_names_and_follows_topics_and_acls() {
-    let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", "x|u.?"));
+    let (mut c, mut a) = (Coordinator::new(""), with_pattern("a", r"x|\Qu\E[\pN\s-.]?"));
     for (name, count, owned) in [("u", 1, 1), ("xu", 1, 1), ("u", 3, 3), ("u2", 2, 5)] {
         c.topic(name, count);
         assert_eq!(c.beat(&mut a).unwrap().len(), owned);
