@@ -78,8 +78,10 @@ impl Listener {
                 "passwords and tokens are sent unencrypted; hint: use SASL_SSL"
             );
         }
+        // An error in the rules names a listener that uses them.
+        let rules = if protocol.tls { &config.principal_mapping_rules } else { "DEFAULT" };
         let listener = Self {
-            mapping: PrincipalMapping::parse(&config.principal_mapping_rules)
+            mapping: PrincipalMapping::parse(rules)
                 .map_err(|error| error.about("ssl.principal.mapping.rules"))?,
             oauth: mechanisms
                 .contains(&Mechanism::OAuthBearer)
@@ -154,6 +156,8 @@ fn tls_options(config: &ListenerConfig) -> TlsOptions {
             .or(inline("ssl.keystore.key", &config.key)),
         trust: file("ssl.truststore.location", &config.truststore_location)
             .or(inline("ssl.truststore.certificates", &config.truststore_certificates)),
+        keystore_password: config.keystore_password.clone().unwrap_or_default(),
+        truststore_password: config.truststore_password.clone().unwrap_or_default(),
         revoked: file("klamm.ssl.revoked.location", &config.revoked_location),
         client_auth: match config.client_auth.as_str() {
             "none" => ClientAuth::None,

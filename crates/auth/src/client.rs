@@ -27,6 +27,8 @@ const CHAIN: Names = &[
 const KEY: Names = &["ssl.keystore.key", "ssl.key.location", "ssl.key.pem"];
 /// The format is detected from the content.
 const STORE_TYPES: Names = &["ssl.keystore.type", "ssl.truststore.type"];
+const KEYSTORE_PASSWORD: Names = &["ssl.keystore.password"];
+const TRUSTSTORE_PASSWORD: Names = &["ssl.truststore.password"];
 const VERSIONS: Names = &["ssl.enabled.protocols"];
 const IDENTIFICATION: Names = &["ssl.endpoint.identification.algorithm"];
 const SERVER_NAME: Names = &["klamm.ssl.server.name"];
@@ -41,9 +43,30 @@ const CLIENT_ID: Names =
 const CLIENT_SECRET: Names =
     &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"];
 const SCOPE: Names = &["sasl.oauthbearer.scope"];
-const TLS: &[Names] = &[TRUST, CHAIN, KEY, STORE_TYPES, VERSIONS, IDENTIFICATION, SERVER_NAME];
-const SASL: &[Names] =
-    &[MECHANISM, JAAS, USERNAME, PASSWORD, TOKEN_URL, TOKEN_CA, CLIENT_ID, CLIENT_SECRET, SCOPE];
+const URLENCODE: Names = &["sasl.oauthbearer.header.urlencode"];
+const TLS: &[Names] = &[
+    TRUST,
+    CHAIN,
+    KEY,
+    STORE_TYPES,
+    KEYSTORE_PASSWORD,
+    TRUSTSTORE_PASSWORD,
+    VERSIONS,
+    IDENTIFICATION,
+    SERVER_NAME,
+];
+const SASL: &[Names] = &[
+    MECHANISM,
+    JAAS,
+    USERNAME,
+    PASSWORD,
+    TOKEN_URL,
+    TOKEN_CA,
+    CLIENT_ID,
+    CLIENT_SECRET,
+    SCOPE,
+    URLENCODE,
+];
 
 /// How a client secures its connections. The default is plaintext without a login.
 #[derive(Clone, Default)]
@@ -181,6 +204,8 @@ impl Properties<'_> {
             chain: self.source(CHAIN),
             key: self.source(KEY),
             trust: self.source(TRUST),
+            keystore_password: self.get(KEYSTORE_PASSWORD).unwrap_or_default().to_owned(),
+            truststore_password: self.get(TRUSTSTORE_PASSWORD).unwrap_or_default().to_owned(),
             protocols: versions.map(|it| it.trim().to_owned()).collect(),
             ignores_host_name: self
                 .0
@@ -212,15 +237,19 @@ impl Properties<'_> {
                 let endpoint = Endpoint::parse(TOKEN_URL[0], url, self.source(TOKEN_CA))?;
                 let mut post = None;
                 if let Endpoint::Http(..) = endpoint {
-                    let pair = format!(
-                        "{}:{}",
-                        value(CLIENT_ID, "clientId")?,
-                        value(CLIENT_SECRET, "clientSecret")?
-                    );
+                    let mut pair =
+                        [value(CLIENT_ID, "clientId")?, value(CLIENT_SECRET, "clientSecret")?];
+                    match self.get(URLENCODE).map(str::to_ascii_lowercase).as_deref() {
+                        Some("true") => pair = pair.map(|it| form_encode(&it)),
+                        Some("false") | None => {}
+                        Some(_) => {
+                            return Err(Error::new("expected true or false").about(URLENCODE[0]));
+                        }
+                    }
+                    let pair = pair.join(":");
                     let mut form = "grant_type=client_credentials".to_owned();
                     if let Ok(scope) = value(SCOPE, "scope") {
-                        form += "&scope=";
-                        form.extend(scope.bytes().map(|byte| format!("%{byte:02X}")));
+                        form += &format!("&scope={}", form_encode(&scope));
                     }
                     post = Some((format!("Basic {}", STANDARD.encode(pair)), form));
                 }
@@ -232,5 +261,40 @@ impl Properties<'_> {
             user: value(USERNAME, "username")?.trim().to_owned(),
             password: value(PASSWORD, "password")?,
         })
+    }
+}
+
+/// Encodes text as `application/x-www-form-urlencoded`.
+fn form_encode(text: &str) -> String {
+    let encoded = text.bytes().map(|byte| match byte {
+        b' ' => "+".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => char::from(byte).into(),
+        _ => format!("%{byte:02X}"),
+    });
+    encoded.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_credentials_are_url_encoded_on_request() {
+        let credentials = |encodes: &str| {
+            let properties = [
+                (MECHANISM, "OAUTHBEARER"),
+                (TOKEN_URL, "http://localhost/token"),
+                (CLIENT_ID, "a:b"),
+                (CLIENT_SECRET, "c+d é"),
+                (URLENCODE, encodes),
+            ];
+            let properties = properties.map(|(names, it)| (names[0].to_owned(), it.to_owned()));
+            let Login::Token(source) = Properties(&properties.into()).login()? else { panic!() };
+            let header = source.post.unwrap().0;
+            Ok::<_, Error>(STANDARD.decode(header.strip_prefix("Basic ").unwrap()).unwrap())
+        };
+        assert_eq!(credentials("").unwrap(), "a:b:c+d é".as_bytes());
+        assert_eq!(credentials("True").unwrap(), b"a%3Ab:c%2Bd+%C3%A9");
+        assert!(credentials("yes").is_err());
     }
 }

@@ -7,6 +7,7 @@ pub mod ca;
 mod certificate;
 mod client;
 mod http;
+mod keystore;
 mod mapping;
 pub mod sasl;
 mod source;

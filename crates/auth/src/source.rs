@@ -6,6 +6,7 @@ use std::path::Path;
 use world::{Disk, OpenMode};
 
 use crate::Error;
+use crate::keystore::{self, Store};
 
 /// The largest file or HTTP response that is read.
 pub(crate) const BYTES_MAX: usize = 4 << 20;
@@ -32,13 +33,23 @@ impl fmt::Display for Source {
 }
 
 impl Source {
-    /// Reads the text. A binary keystore is refused with the command that converts it.
+    /// Reads the text.
     pub fn read(&self, disk: &dyn Disk) -> Result<String, Error> {
+        self.decode(&self.read_bytes(disk)?, Store::Trust(""))
+    }
+
+    pub(crate) fn read_bytes(&self, disk: &dyn Disk) -> Result<Vec<u8>, Error> {
+        match self {
+            Self::Inline(_, text) => Ok(text.clone().into()),
+            Self::File(_, path) => read_file(disk, path).map_err(|error| error.about(self)),
+        }
+    }
+
+    /// Returns its content as text. PKCS #12 becomes PEM, and other binary formats are refused with a hint.
+    pub(crate) fn decode(&self, bytes: &[u8], store: Store<'_>) -> Result<String, Error> {
         match self {
             Self::Inline(_, text) => Ok(text.clone()),
-            Self::File(_, path) => read_file(disk, path)
-                .and_then(|bytes| decode(&bytes, path))
-                .map_err(|error| error.about(self)),
+            Self::File(_, path) => decode(bytes, path, store).map_err(|error| error.about(self)),
         }
     }
 }
@@ -56,7 +67,7 @@ fn read_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-fn decode(bytes: &[u8], path: &str) -> Result<String, Error> {
+fn decode(bytes: &[u8], path: &str, store: Store<'_>) -> Result<String, Error> {
     let path = format!("'{}'", path.replace('\'', r"'\''"));
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
@@ -64,19 +75,14 @@ fn decode(bytes: &[u8], path: &str) -> Result<String, Error> {
     };
     let (format, command) = match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => (
-            "a Java keystore",
+            "a JKS or JCEKS keystore",
             format!(
-                "keytool -importkeystore -srckeystore {path} -destkeystore store.p12 -deststoretype PKCS12 \
-                 && openssl pkcs12 -in store.p12 -nodes -out store.pem"
+                "keytool -importkeystore -srckeystore {path} -destkeystore store.p12 -deststoretype PKCS12"
             ),
         ),
         [0x30, 0x80, 2, 1, 3, ..]
         | [0x30, 0x82, _, _, 2, 1, 3, ..]
-        | [0x30, 0x83, _, _, _, 2, 1, 3, ..] => {
-            let command = format!("openssl pkcs12 -in {path} -nodes -out store.pem");
-            // OpenSSL 3 reads the RC2 encryption of older keystores only with an option that OpenSSL 1 lacks.
-            ("a PKCS #12 keystore", format!("{command} || {command} -legacy"))
-        }
+        | [0x30, 0x83, _, _, _, 2, 1, 3, ..] => return keystore::to_pem(bytes, store),
         [0x30, 0x82, _, _, 0x30, ..] => {
             ("a DER certificate", format!("openssl x509 -inform DER -in {path} -out store.pem"))
         }
@@ -87,7 +93,7 @@ fn decode(bytes: &[u8], path: &str) -> Result<String, Error> {
         }
     };
     Err(Error::new(format!(
-        "the file is {format}, but only PEM is supported; hint: convert it with `{command}`"
+        "the file is {format}, but only PEM and PKCS #12 are supported; hint: convert it with `{command}`"
     )))
 }
 
@@ -113,7 +119,7 @@ mod tests {
 
     #[test]
     fn keystores_are_refused_with_a_quoted_command() {
-        let error = |bytes| decode(bytes, "it's.jks").unwrap_err().to_string();
+        let error = |bytes| decode(bytes, "it's.jks", Store::Keys("")).unwrap_err().to_string();
         assert!(error(&[0xfe, 0xed, 0xfe, 0xed, 0]).contains(r"-srckeystore 'it'\''s.jks'"));
         assert!(error(&[0x30, 0x82, 9, 9, 2, 1, 3]).contains("`openssl pkcs12 -in"));
     }
@@ -121,7 +127,7 @@ mod tests {
     #[test]
     fn byte_order_marks_are_decoded() {
         for bytes in [&b"\xef\xbb\xbfa"[..], b"\xff\xfea\0", b"\xfe\xff\0a"] {
-            assert_eq!(decode(bytes, "f").unwrap(), "a");
+            assert_eq!(decode(bytes, "f", Store::Keys("")).unwrap(), "a");
         }
     }
 }

@@ -16,7 +16,7 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, Error> {
     let option = regex(
         r#"^\s*"?([^\s=";]+)"?\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([\w.$-]+))"#,
     )?;
-    let escape = regex(r"\\(.)")?;
+    let escape = regex(r"\\([0-3][0-7]{2}|[0-7]{1,2}|.)")?;
     let head = head.captures(text).ok_or_else(malformed)?;
     if !MODULES.iter().any(|module| head[1].ends_with(module)) {
         return Err(Error::new(format!(
@@ -29,21 +29,29 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, Error> {
         let found = option.captures(rest).ok_or_else(malformed)?;
         let value = found.iter().skip(2).flatten().next().ok_or_else(malformed)?;
         let value =
-            escape.replace_all(value.as_str(), |it: &regex_lite::Captures<'_>| match &it[1] {
-                "n" => "\n".to_owned(),
-                "r" => "\r".to_owned(),
-                "t" => "\t".to_owned(),
-                other => other.to_owned(),
-            });
+            escape.replace_all(value.as_str(), |it: &regex_lite::Captures<'_>| unescape(&it[1]));
         options.insert(found[1].to_owned(), value.into_owned());
         rest = &rest[found[0].len()..];
     }
     Ok(options)
 }
 
+/// Reads what follows a backslash, as Java's `StreamTokenizer` does.
+fn unescape(text: &str) -> String {
+    let control = ["a", "b", "t", "n", "v", "f", "r"].into_iter().zip(7..).find(|it| it.0 == text);
+    let code = control.map(|it| it.1).or_else(|| u8::from_str_radix(text, 8).ok());
+    code.map_or_else(|| text.to_owned(), |it| char::from(it).into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escapes_are_those_of_java() {
+        let options = parse(r#"a.PlainLoginModule required p="\101\1011\477\9\a\f\n\q";"#).unwrap();
+        assert_eq!(options["p"], "AA1'79\x07\x0c\nq");
+    }
 
     #[test]
     fn options_are_unquoted_and_errors_show_no_value() {

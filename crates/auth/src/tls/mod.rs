@@ -24,6 +24,7 @@ pub use self::stream::ReadAhead;
 use self::stream::TlsStream;
 use self::trust::TrustStore;
 use self::verify::{ClientVerifier, ServerVerifier, WorldTime};
+use crate::keystore::Store;
 use crate::{Certificate, Error, Source, certificate};
 
 /// Whether a server asks for a client certificate.
@@ -47,6 +48,10 @@ pub struct TlsOptions {
     pub key: Option<Source>,
     /// The trusted CAs and certificates. Servers, but never clients, are verified against the system's if this is unset.
     pub trust: Option<Source>,
+    /// The password of `chain` and `key`, if they are PKCS #12.
+    pub keystore_password: String,
+    /// The password of `trust`, if it is PKCS #12.
+    pub truststore_password: String,
     /// Fingerprints of client certificates to reject, one per line.
     pub revoked: Option<Source>,
     /// Whether clients present certificates.
@@ -61,19 +66,38 @@ pub struct TlsOptions {
 
 /// The contents of the files that [`TlsOptions`] names.
 #[derive(PartialEq, Eq)]
-pub struct Material([String; 4]);
+pub struct Material([Vec<u8>; 4]);
 
 impl TlsOptions {
     /// Reads the files.
     pub fn read(&self, disk: &dyn Disk) -> Result<Material, Error> {
-        let read =
-            |source: &Option<Source>| source.as_ref().map_or(Ok(String::new()), |it| it.read(disk));
+        let read = |source: &Option<Source>| {
+            source.as_ref().map_or(Ok(Vec::new()), |it| it.read_bytes(disk))
+        };
         Ok(Material([
             read(&self.chain)?,
             read(&self.key)?,
             read(&self.trust)?,
             read(&self.revoked)?,
         ]))
+    }
+
+    /// This is separate from reading, because decrypting a keystore is slow and files are polled.
+    fn decode(
+        &self,
+        Material([chain, key, trust, revoked]): &Material,
+    ) -> Result<[String; 4], Error> {
+        let text = |source: &Option<Source>, bytes, store| {
+            source.as_ref().map_or(Ok(String::new()), |it| it.decode(bytes, store))
+        };
+        let (keys, trusted) =
+            (Store::Keys(&self.keystore_password), Store::Trust(&self.truststore_password));
+        Ok([
+            text(&self.chain, chain, keys)?,
+            text(&self.key, key, keys)?,
+            text(&self.trust, trust, trusted)?,
+            text(&self.revoked, revoked, trusted)?,
+        ])
     }
 
     fn provider(&self) -> Result<CryptoProvider, Error> {
@@ -170,7 +194,7 @@ impl Tls {
         material: &Material,
         clock: &Arc<dyn Clock>,
     ) -> Result<Self, Error> {
-        let Material([chain, key, trust, revoked]) = material;
+        let [chain, key, trust, revoked] = &options.decode(material)?;
         let (provider, versions) = (Arc::new(options.provider()?), options.versions());
         let time = Arc::new(WorldTime(Arc::clone(clock)));
         let identity = options.identity(chain, key, &provider)?;
@@ -311,6 +335,19 @@ fn explain(error: &rustls::Error) -> String {
         (
             "CaUsedAsEndEntity",
             "the peer presented a CA certificate; issue one with basicConstraints=CA:FALSE",
+        ),
+        (
+            "UnsupportedCriticalExtension",
+            "a certificate has a critical extension that is not supported, such as certificatePolicies; reissue it without the critical flag",
+        ),
+        (
+            "UnsupportedSignatureAlgorithm",
+            "a certificate has an unsupported signature, such as SHA-1, or RSA-PSS with a salt that is not as long as its digest",
+        ),
+        ("BadSignature", "a signature is wrong, or its RSA key has fewer than 2048 bits"),
+        (
+            "MissingDigitalSignature",
+            "the key usage of the peer's certificate lacks digitalSignature",
         ),
     ];
     let text = error.to_string();

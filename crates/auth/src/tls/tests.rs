@@ -107,6 +107,31 @@ fn an_entry_is_limited_by_its_validity_and_purpose() {
 }
 
 #[test]
+fn key_usages_are_checked_as_in_java() {
+    let ca = Issued::new("ca", CA, None);
+    let leaf = |edit: fn(&mut CertificateParams)| {
+        Issued::with("alice", &rcgen::PKCS_ECDSA_P256_SHA256, Some(&ca), edit)
+    };
+    let any = leaf(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any]);
+    assert_eq!(accepts(&ca, &any), [true; 2]);
+    assert_eq!(accepts(&Issued::new("ca", CA, None), &any), [false; 2]);
+    let other = leaf(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning]);
+    assert_eq!(accepts(&ca, &other), [false; 2]);
+
+    let refusal = |leaf: Issued| {
+        explain(&verifier(&[&ca], &[]).verify_client_cert(&leaf.der, &[], now()).unwrap_err())
+    };
+    let cannot_sign = refusal(leaf(|it| it.key_usages = vec![KeyUsagePurpose::KeyEncipherment]));
+    assert!(cannot_sign.contains("lacks digitalSignature"), "{cannot_sign}");
+    let critical = refusal(leaf(|it| {
+        let mut policies = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 32], vec![0x30, 0]);
+        policies.set_criticality(true);
+        it.custom_extensions.push(policies);
+    }));
+    assert!(critical.contains("without the critical flag"), "{critical}");
+}
+
+#[test]
 fn both_ecdsa_signatures_of_a_certificate_have_its_fingerprint() {
     for algorithm in [
         &rcgen::PKCS_ECDSA_P256_SHA256,

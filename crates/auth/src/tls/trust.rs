@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::{CertificateError, DistinguishedName, RootCertStore};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
 use x509_cert::Version;
 use x509_cert::der::Encode;
 use x509_cert::der::asn1::ObjectIdentifier;
@@ -64,6 +65,48 @@ impl TrustStore {
         } else {
             Ok(())
         })
+    }
+}
+
+/// Whether there is a chain to one of `roots` if `anyExtendedKeyUsage` counts as the purpose. Java accepts that, and
+/// rustls does not.
+pub(super) fn has_chain_for_any_purpose(
+    roots: &RootCertStore,
+    (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    purpose: ObjectIdentifier,
+    algorithms: &[&dyn SignatureVerificationAlgorithm],
+    now: UnixTime,
+) -> bool {
+    EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
+        let usage = PurposeOrAny(purpose);
+        leaf.verify_for_usage(algorithms, &roots.roots, intermediates, now, usage, None, None)
+            .is_ok()
+    })
+}
+
+struct PurposeOrAny(ObjectIdentifier);
+
+impl ExtendedKeyUsageValidator for PurposeOrAny {
+    fn validate(&self, listed: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let listed = listed.collect::<Result<Vec<_>, _>>()?;
+        let is_listed = |it: &ObjectIdentifier| listed.contains(&KeyPurposeId::new(it.as_bytes()));
+        let is_allowed = listed.is_empty() || is_listed(&self.0) || is_listed(&ANY_PURPOSE);
+        is_allowed.then_some(()).ok_or(webpki::Error::ExtensionValueInvalid)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the key usage lacks digitalSignature")]
+struct MissingDigitalSignature;
+
+/// A client proves its identity with a signature, so its certificate must allow that. rustls does not check it.
+pub(super) fn check_key_usage(leaf: &CertificateDer<'_>) -> Result<(), CertificateError> {
+    let parsed = decode(leaf).map_err(|_| CertificateError::BadEncoding)?;
+    match parsed.tbs_certificate().get_extension::<KeyUsage>() {
+        Ok(Some((_, usage))) if !usage.digital_signature() => {
+            Err(CertificateError::Other(OtherError(Arc::new(MissingDigitalSignature))))
+        }
+        _ => Ok(()),
     }
 }
 

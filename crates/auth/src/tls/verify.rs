@@ -20,7 +20,9 @@ use rustls::{
 };
 use world::Clock;
 
-use super::trust::{CLIENT_AUTH, SERVER_AUTH, TrustStore};
+use super::trust::{
+    CLIENT_AUTH, SERVER_AUTH, TrustStore, check_key_usage, has_chain_for_any_purpose,
+};
 use super::{ClientAuth, revocation};
 use crate::certificate::fingerprint;
 
@@ -72,13 +74,20 @@ impl ServerCertVerifier for ServerVerifier {
         let trust = self.trust.as_ref();
         match trust.and_then(|it| it.verify_entry(leaf, SERVER_AUTH, now)) {
             Some(result) => result?,
-            None => verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                trust.map_or_else(|| LazyLock::force(&SYSTEM_ROOTS), |it| &it.roots),
-                intermediates,
-                now,
-                self.algorithms.all,
-            )?,
+            None => {
+                let roots = trust.map_or_else(|| LazyLock::force(&SYSTEM_ROOTS), |it| &it.roots);
+                let (chain, all) = ((leaf, intermediates), self.algorithms.all);
+                if let Err(error) = verify_server_cert_signed_by_trust_anchor(
+                    &parsed,
+                    roots,
+                    intermediates,
+                    now,
+                    all,
+                ) && !has_chain_for_any_purpose(roots, chain, SERVER_AUTH, all, now)
+                {
+                    return Err(error);
+                }
+            }
         }
         if !self.ignores_host_name {
             verify_server_name(&parsed, name)?;
@@ -166,7 +175,22 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         match (self.trust.verify_entry(leaf, CLIENT_AUTH, now), &self.chains) {
             (Some(result), _) => Ok(result.map(|()| ClientCertVerified::assertion())?),
-            (None, Some(chains)) => chains.verify_client_cert(leaf, intermediates, now),
+            (None, Some(chains)) => {
+                let (roots, chain) = (&self.trust.roots, (leaf, intermediates));
+                if let Err(error) = chains.verify_client_cert(leaf, intermediates, now)
+                    && !has_chain_for_any_purpose(
+                        roots,
+                        chain,
+                        CLIENT_AUTH,
+                        self.algorithms.all,
+                        now,
+                    )
+                {
+                    return Err(error);
+                }
+                check_key_usage(leaf)?;
+                Ok(ClientCertVerified::assertion())
+            }
             (None, None) => Err(CertificateError::UnknownIssuer.into()),
         }
     }

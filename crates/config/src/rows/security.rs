@@ -7,7 +7,6 @@ use crate::table::settings;
 pub(crate) const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PASSWORD_MECHANISMS: Valid = Valid::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]);
 const STORE_TYPES: Valid = Valid::OneOf(&["PEM", "JKS", "PKCS12", "pem", "jks", "pkcs12"]);
-const UNENCRYPTED: &str = "only unencrypted PEM files are read";
 
 settings! {
     /// Security settings of the whole broker.
@@ -44,16 +43,20 @@ settings! {
 settings! {
     /// Settings that `listener.name.NAME.` overrides for one listener.
     pub struct ListenerConfig {
-        /// A PEM file with the certificate chain and the unencrypted private key.
+        /// A PKCS #12 file, or a PEM file with the certificate chain and the unencrypted private key.
         keystore_location: Option<String> = unset("ssl.keystore.location", Kind::String);
+        /// The password of `ssl.keystore.location`, if that is a PKCS #12 file.
+        keystore_password: Option<String> = unset("ssl.keystore.password", Kind::Password);
         /// A PEM file with the private key, if it is not in `ssl.keystore.location`.
         key_location: Option<String> = unset("klamm.ssl.key.location", Kind::String);
         /// The certificate chain as PEM text, instead of `ssl.keystore.location`.
         certificate_chain: Option<String> = unset("ssl.keystore.certificate.chain", Kind::Password);
         /// The private key as PEM text.
         key: Option<String> = unset("ssl.keystore.key", Kind::Password);
-        /// A PEM file with the CAs that sign the certificates of clients and other brokers.
+        /// A PEM or PKCS #12 file with the CAs that sign the certificates of clients and other brokers.
         truststore_location: Option<String> = unset("ssl.truststore.location", Kind::String);
+        /// The password of `ssl.truststore.location`, if that is a PKCS #12 file.
+        truststore_password: Option<String> = unset("ssl.truststore.password", Kind::Password);
         /// The CAs as PEM text, instead of `ssl.truststore.location`.
         truststore_certificates: Option<String> = unset("ssl.truststore.certificates", Kind::Password);
         /// A file with the SHA-256 fingerprints of revoked client certificates, one per line.
@@ -63,7 +66,7 @@ settings! {
         client_auth: String = row("ssl.client.auth", Kind::String, "none")
             .valid(Valid::OneOf(&["none", "requested", "required"]));
         /// Maps a certificate's subject to a user name: a list of `RULE:pattern/replacement/[LU]`
-        /// and `DEFAULT`, which keeps the subject.
+        /// and `DEFAULT`, which keeps the subject. Patterns are in Java's dialect.
         principal_mapping_rules: String = row("ssl.principal.mapping.rules", Kind::String, "DEFAULT");
         /// The enabled TLS versions.
         enabled_protocols: String = row("ssl.enabled.protocols", Kind::List, "TLSv1.2,TLSv1.3")
@@ -111,11 +114,9 @@ settings! {
 const OTHERS: &[Setting] = &[
     unset("sasl.jaas.config", Kind::Password).doc("Static users, as `user_NAME=\"password\"`, and this broker's own `username` and `password`. Set it for one mechanism as `listener.name.NAME.MECHANISM.sasl.jaas.config`."),
     unset("sasl.server.callback.handler.class", Kind::Class).doc("Only Kafka's JWT validator can be named. Tokens are always validated.").valid(Valid::OneOf(&["org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"])),
-    row("ssl.keystore.type", Kind::String, "PEM").valid(STORE_TYPES).doc("The file must be PEM. Other formats are refused with the command that converts them."),
+    row("ssl.keystore.type", Kind::String, "PEM").valid(STORE_TYPES).doc("The format is detected from the content. JKS is refused with the command that converts it."),
     row("ssl.truststore.type", Kind::String, "PEM").valid(STORE_TYPES).doc("As `ssl.keystore.type`."),
-    unset("ssl.keystore.password", Kind::Password).doc("The password of the keystore.").inert(UNENCRYPTED),
-    unset("ssl.truststore.password", Kind::Password).doc("The password of the truststore.").inert(UNENCRYPTED),
-    unset("ssl.key.password", Kind::Password).doc("The password of the private key.").inert(UNENCRYPTED),
+    unset("ssl.key.password", Kind::Password).doc("The password of the private key.").inert("a PEM key must be unencrypted, and a PKCS #12 key has the password of its keystore"),
     row("ssl.protocol", Kind::String, "TLSv1.3").doc("The protocol of Java's TLS context.").inert("ssl.enabled.protocols selects the TLS versions"),
 ];
 
