@@ -7,12 +7,13 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 /// Runs a program in `clients/names` that prints one line for each line of its input.
-pub(super) fn ask_java(program: &str, lines: &[String]) -> Result<Vec<String>> {
+pub(super) fn ask_java(program: &str, class_path: &Path, lines: &[String]) -> Result<Vec<String>> {
     let mut input = tempfile::tempfile()?;
     input.write_all((lines.join("\n") + "\n").as_bytes())?;
     input.rewind()?;
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/names").join(program);
     let mut java = Command::new("java");
+    java.arg("-cp").arg(class_path);
     let output = e2e::cache::run(java.arg("-XX:TieredStopAtLevel=1").arg(source).stdin(input))?;
     let answers: Vec<String> = output.lines().map(str::to_owned).collect();
     ensure!(answers.len() == lines.len(), "{} answers to {} lines", answers.len(), lines.len());

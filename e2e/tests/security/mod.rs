@@ -6,6 +6,8 @@ mod cli;
 mod clients;
 mod java;
 mod kafka_tools;
+mod keystores;
+mod patterns;
 mod subjects;
 
 use anyhow::Result;

@@ -1,5 +1,7 @@
 //! Generated certificate subjects get the same name from Klamm as from Java. `KLAMM_E2E_SEED` selects other ones.
 
+use std::path::Path;
+
 use anyhow::Result;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
@@ -104,7 +106,7 @@ fn subject(random: &mut Random, has_legacy_charsets: bool) -> Vec<u8> {
 }
 
 fn java_names(certificates: &[String]) -> Result<Vec<String>> {
-    let lines = ask_java("Subjects.java", certificates)?;
+    let lines = ask_java("Subjects.java", Path::new("."), certificates)?;
     lines.iter().map(|it| Ok(String::from_utf8(BASE64_STANDARD.decode(it)?)?)).collect()
 }
 
