@@ -97,6 +97,9 @@ impl NameField {
             let is_read = self.target == Target::Topic && self.usage == Usage::Read;
             return grant.covers(name, false, is_read);
         }
+        // A subject has the same rights in every named context.
+        let qualified = name.strip_prefix(":.").and_then(|it| it.split_once(':'));
+        let name = qualified.filter(|(context, _)| !context.is_empty()).map_or(name, |it| it.1);
         // Validation takes a prefix of subjects. Elsewhere `*` is an ordinary character.
         let prefix = name.strip_suffix('*').filter(|_| self.kind == Kind::Topic);
         let topic = prefix.or(name.strip_suffix("-value")).or(name.strip_suffix("-key"));

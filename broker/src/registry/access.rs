@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use engine::security::{Acls, Requester};
-use schemas::registry::{Action, Request};
+use schemas::registry::{Action, Request, split_subject};
 use wire::ApiKey;
 use wire::acl::{CLUSTER_NAME, Operation, ResourceType};
 
@@ -58,8 +58,9 @@ fn required(action: Action, subject: Option<&str>) -> (Operation, ResourceType, 
     (operation, ResourceType::Topic, topic_of_subject(subject))
 }
 
-/// The topic whose ACLs apply to a subject.
+/// The topic whose ACLs apply to a subject, in whichever context it is.
 pub(crate) fn topic_of_subject(subject: &str) -> String {
+    let subject = split_subject(subject).1;
     let topic = SUBJECT_SUFFIXES.iter().find_map(|it| subject.strip_suffix(it)).unwrap_or(subject);
     // Protobuf serializers use import paths as subjects, and a topic name cannot contain a slash.
     topic.replace('/', ".")

@@ -201,6 +201,7 @@ impl Registry {
         let permit = Arc::clone(&self.decisions).acquire_owned().await;
         let (snapshot, cluster, request) =
             (self.snapshot(), self.node.state(), Arc::clone(request));
+        let cluster_id = Arc::clone(&self.node.cluster_id);
         let work = move || {
             let _permit = permit;
             let context = Context {
@@ -210,6 +211,7 @@ impl Registry {
                 bytes_max: usize::try_from(cluster.settings.broker.schema_registry_max_bytes)
                     .unwrap_or(usize::MAX),
                 feature_level: cluster.image.feature(SCHEMA_VERSION).unwrap_or(0),
+                cluster_id: &cluster_id,
                 restores: cluster.image.life().map_or(0, |life| life.number.saturating_sub(1)),
             };
             (snapshot.position, schemas::registry::decide(&snapshot.state, &context, &request))

@@ -9,7 +9,9 @@ use std::time::Duration;
 use config::{BrokerConfig, ConfigError};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE,
+};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use schemas::registry::{ApiError, Request, Response};
@@ -52,6 +54,15 @@ fn security_listener(
         value: name.clone(),
         expected: "the name of a listener that is not in klamm.super.listeners".to_owned(),
     })
+}
+
+/// Plain JSON for a client that asks for that, and not for the registry's own type.
+fn response_type(headers: &HeaderMap) -> &'static str {
+    let accepted = headers.get(ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    match accepted.contains("application/json") && !accepted.contains("schemaregistry") {
+        true => "application/json",
+        false => "application/vnd.schemaregistry.v1+json",
+    }
 }
 
 struct Server {
@@ -195,14 +206,14 @@ impl Connection {
         if !session.listener.settings.protocol.sasl {
             authentication::identify(node, session, &transport)?;
         }
-        let service = hyper::service::service_fn(|request| async {
+        let service = hyper::service::service_fn(|request: hyper::Request<Incoming>| async {
+            let media_type = response_type(request.headers());
             let mut held = self.server.bodies.hold(0);
             let Response { status, body } =
                 self.respond(request, &mut held).await.unwrap_or_else(Response::from);
             held.keep(body.len());
-            let mut response = hyper::Response::builder()
-                .status(status)
-                .header(CONTENT_TYPE, "application/vnd.schemaregistry.v1+json");
+            let mut response =
+                hyper::Response::builder().status(status).header(CONTENT_TYPE, media_type);
             if status == 401 {
                 response = response.header(WWW_AUTHENTICATE, "Basic realm=\"klamm\"");
             }

@@ -183,6 +183,18 @@ impl Schema {
         self.descriptor.as_ref().map(Compiled::shifted_messages).unwrap_or_default()
     }
 
+    /// A Protobuf schema with the types that it imports, and the same if its map fields followed its nested messages.
+    pub(crate) fn resolved_forms(&self) -> Option<[String; 2]> {
+        let compiled = self.descriptor.as_ref()?;
+        let imports = protobuf::describe_imports(&compiled.file);
+        Some([&self.canonical, &compiled.with_messages_first()].map(|it| format!("{imports}{it}")))
+    }
+
+    /// Whether Java and other clients give this Protobuf message different positions.
+    pub fn has_two_positions(&self, message: &str) -> bool {
+        self.descriptor.as_ref().is_some_and(|it| protobuf::has_two_positions(it, message))
+    }
+
     /// Whether another text of this schema could number its messages differently.
     pub(crate) fn has_two_numberings(&self) -> bool {
         self.descriptor.as_ref().is_some_and(|it| protobuf::depends_on_entries(&it.file))

@@ -42,8 +42,13 @@ static SCHEMAS: LazyLock<[Schema; 3]> = LazyLock::new(|| {
 });
 static STATE: LazyLock<State> = LazyLock::new(|| {
     let mut state = State::default();
-    let context =
-        Context { allows: &|_, _| true, bytes_max: usize::MAX, restores: 0, feature_level: 2 };
+    let context = Context {
+        allows: &|_, _| true,
+        bytes_max: usize::MAX,
+        restores: 0,
+        feature_level: 2,
+        cluster_id: "",
+    };
     for (format, text) in SOURCES {
         let body = serde_json::json!({"schemaType": format, "schema": text}).to_string().into();
         let request =

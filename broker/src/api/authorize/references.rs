@@ -6,6 +6,7 @@
 
 use engine::group::ClusterView;
 use engine::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Resource};
+use schemas::registry::split_subject;
 use wire::acl::Operation::{Describe, Read, Write};
 use wire::acl::ResourceType::{Group, Topic};
 use wire::create_topics::request::CreatableTopic;
@@ -56,7 +57,7 @@ impl RequestContext {
                 _ if subject.is_empty() || current.get(key).is_some_and(|it| it == subject) => true,
                 None => may_describe(&topic_of_subject(subject)),
                 Some(prefix) => {
-                    let prefix = prefix.replace('/', ".");
+                    let prefix = split_subject(prefix).1.replace('/', ".");
                     // `orders-*` also matches `orders-value`, whose topic does not start with the prefix.
                     let partial_suffixes = SUBJECT_SUFFIXES
                         .iter()

@@ -30,10 +30,10 @@ fn subjects_need_the_acls_of_their_topic() {
         cluster.settle().await;
         set_password(cluster, "app", Hash::Sha512, "a:b").await;
         allow(cluster, Operation::Write, ResourceType::Topic, "orders").await;
-        client::Admin::new(cluster.clients())
-            .registry("POST", "/subjects/hidden/versions", &schema("Hidden"))
-            .await
-            .unwrap();
+        let admin = client::Admin::new(cluster.clients());
+        for target in ["/subjects/hidden/versions", "/subjects/:.orders:hidden/versions"] {
+            admin.registry("POST", target, &schema("Hidden")).await.unwrap();
+        }
         let ask = async |login: &str, line: &str| {
             rest(
                 cluster,
@@ -45,9 +45,16 @@ fn subjects_need_the_acls_of_their_topic() {
         };
         assert_eq!(get(cluster, 1, "/subjects").await["error_code"], 401);
         assert_eq!(ask("app:wrong", "GET /subjects").await["error_code"], 401);
-        assert_eq!(ask("app:a:b", "POST /subjects/orders-value/versions").await["id"], 2);
+        assert_eq!(ask("app:a:b", "POST /subjects/orders-value/versions").await["id"], 3);
         assert_eq!(ask("app:a:b", "GET /subjects").await, json!(["orders-value"]));
+        let in_context = "POST /contexts/.test/subjects/orders-value/versions";
+        assert_eq!(ask("app:a:b", in_context).await["id"], 4);
+        assert_eq!(ask("app:a:b", "GET /contexts").await, json!([".", ".test"]));
         for line in [
+            "GET /contexts/.orders/schemas/ids/2",
+            "POST /subjects/:.orders:hidden/versions",
+            "PUT /contexts/.test/config",
+            "DELETE /contexts/.test",
             "GET /schemas/ids/1",
             "GET /subjects/missing/versions",
             "POST /subjects/hidden/versions",

@@ -88,6 +88,9 @@ fn a_subject_for_validation_must_be_readable() {
             ("shop.*", 29),
             ("pay-*", 29),
             ("*", 29),
+            (":.test:shop.events.*", 0),
+            (":.test:orders-value", 0),
+            (":.shop.a:*", 29),
         ] {
             assert_eq!(
                 alter(&user, (TOPIC, "orders"), 0, SUBJECT, subject).await,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::ConfigResource;
+use client::admin::schemas::escape;
 use client::{Admin, Cluster, ConsumedRecord, ProducerRecord};
 use schemas::Schema;
 use schemas::framing::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
@@ -72,9 +73,17 @@ impl Encoder {
                 load(&admin, &found).await?,
             ));
         }
+        if let (Some((_, schema)), Some(message)) = (&schemas[1], &args.message)
+            && schema.has_two_positions(message)
+        {
+            output::warning(format_args!(
+                "only Java consumers will read these records as {message}, because a map field precedes \
+                 it in the schema; declare nested messages before map fields"
+            ));
+        }
         let are_plain = match schemas {
             [None, None] => [false; 2],
-            _ => plain_parts(&admin, topic).await,
+            _ => validation(&admin, topic).await.map(|it| it.is_plain),
         };
         Ok(Self { schemas, are_plain, message: args.message.clone(), records: 0 })
     }
@@ -118,10 +127,10 @@ pub(crate) struct Decoder {
     admin: Admin,
     /// Whether keys and values are decoded.
     parts: [bool; 2],
-    /// `None` for an id that the registry lacks.
-    schemas: BTreeMap<SchemaId, Option<Schema>>,
-    /// By topic, whether keys and values are JSON without a prefix.
-    are_plain: BTreeMap<String, [bool; 2]>,
+    /// By subject and id. `None` for an id that the registry lacks.
+    schemas: BTreeMap<(String, SchemaId), Option<Schema>>,
+    /// By topic, for keys and for values.
+    validations: BTreeMap<String, [Validation; 2]>,
 }
 
 impl Decoder {
@@ -130,7 +139,7 @@ impl Decoder {
             admin: Admin::new(cluster.clone()),
             parts: [args.decode_key, args.decode],
             schemas: BTreeMap::new(),
-            are_plain: BTreeMap::new(),
+            validations: BTreeMap::new(),
         }
     }
 
@@ -152,12 +161,14 @@ impl Decoder {
                 .iter()
                 .rfind(|(name, _)| name == header)
                 .and_then(|(_, value)| value.as_deref());
+            let Validation { is_plain, subject } =
+                Box::pin(self.validation(&record.topic, index)).await;
             let json = match framing::split(data, header) {
-                Ok((id, payload)) => match Box::pin(self.schema(id)).await? {
+                Ok((id, payload)) => match Box::pin(self.schema(subject, id)).await? {
                     Some(schema) => schema.decode(payload),
                     None => Err(schemas::Error::new(format_args!("schema {id} is not registered"))),
                 },
-                Err(_) if Box::pin(self.plain_parts(&record.topic)).await[index] => continue,
+                Err(_) if is_plain => continue,
                 Err(error) => Err(error),
             };
             let ConsumedRecord { topic, partition, offset, .. } = record;
@@ -171,39 +182,54 @@ impl Decoder {
         Ok(Cow::Owned(decoded))
     }
 
-    async fn plain_parts(&mut self, topic: &str) -> [bool; 2] {
-        if !self.are_plain.contains_key(topic) {
-            self.are_plain.insert(topic.to_owned(), plain_parts(&self.admin, topic).await);
+    async fn validation(&mut self, topic: &str, part: usize) -> Validation {
+        if !self.validations.contains_key(topic) {
+            self.validations.insert(topic.to_owned(), validation(&self.admin, topic).await);
         }
-        self.are_plain[topic]
+        self.validations[topic][part].clone()
     }
 
-    async fn schema(&mut self, id: SchemaId) -> Result<Option<&Schema>, Failure> {
-        if !self.schemas.contains_key(&id) {
+    /// The subject tells the registry which context the id is in.
+    async fn schema(&mut self, subject: String, id: SchemaId) -> Result<Option<&Schema>, Failure> {
+        let key = (subject, id);
+        if !self.schemas.contains_key(&key) {
             let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
-            let schema = match self
-                .admin
-                .registry("GET", &format!("/schemas/{kind}/{id}"), &Value::Null)
-                .await
-            {
+            let target = format!("/schemas/{kind}/{id}?subject={}", escape(&key.0));
+            let schema = match self.admin.registry("GET", &target, &Value::Null).await {
                 Err(error) if error.code() == Some(40403) => None,
                 found => Some(load(&self.admin, &found?).await?),
             };
             if self.schemas.len() >= CACHED_MAX {
                 self.schemas.clear();
             }
-            self.schemas.insert(id, schema);
+            self.schemas.insert(key.clone(), schema);
         }
-        Ok(self.schemas[&id].as_ref())
+        Ok(self.schemas[&key].as_ref())
     }
 }
 
-/// Whether a topic's keys and values have the validation level `json`. A topic that is missing or hidden has none.
-async fn plain_parts(admin: &Admin, topic: &str) -> [bool; 2] {
+/// What a topic's settings say about its keys or values.
+#[derive(Clone)]
+struct Validation {
+    /// Whether they are JSON without a prefix.
+    is_plain: bool,
+    subject: String,
+}
+
+/// A topic that is missing or hidden has the defaults.
+async fn validation(admin: &Admin, topic: &str) -> [Validation; 2] {
     let resource = ConfigResource::Topic(topic.into());
     let settings = admin.describe_configs(&resource, false).await.unwrap_or_default();
-    ["klamm.schema.key.validation", "klamm.schema.value.validation"]
-        .map(|key| settings.get(key).is_some_and(|it| it.value.as_deref() == Some("json")))
+    ["key", "value"].map(|part| {
+        let setting = |name| {
+            let found = settings.get(&format!("klamm.schema.{part}.{name}"));
+            found.and_then(|it| it.value.clone()).filter(|it| !it.is_empty())
+        };
+        Validation {
+            is_plain: setting("validation").as_deref() == Some("json"),
+            subject: setting("subject").unwrap_or_else(|| format!("{topic}-{part}")),
+        }
+    })
 }
 
 /// Parses a schema that the registry returned.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use client::Admin;
 use client::admin::schemas::escape;
-use schemas::registry::{Context, FEATURE_LEVEL_MAX, Request, State, decide};
+use schemas::registry::{Context, FEATURE_LEVEL_MAX, Request, State, decide, split_subject};
 use serde_json::{Value, json};
 
 use super::source::{Source, SourceArgs};
@@ -34,7 +34,7 @@ pub(crate) struct ImportArgs {
 struct Contents {
     /// Each with whether it is soft-deleted, after those that it references.
     versions: Vec<(Value, bool)>,
-    /// Each with its subject, or with none for the whole registry.
+    /// Each with its subject or context, or with none for the whole registry.
     configs: Vec<(Option<String>, Value)>,
     /// The subjects that have a mode of their own.
     modes: Vec<String>,
@@ -90,6 +90,12 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
         .ok_or_else(|| Failure::new("the URL is not that of a schema registry"))?;
     let (mut versions, mut modes) = (Vec::new(), Vec::new());
     let mut configs = vec![(None, source.get("/config").await?)];
+    let contexts: BTreeSet<_> = subjects.iter().map(|it| split_subject(text(it)).0).collect();
+    for context in contexts.into_iter().filter(|it| !it.is_empty()) {
+        // The effective settings, because a context of Confluent's does not inherit those of the default one.
+        let path = format!("/config/{}?defaultToGlobal=true", escape(context));
+        configs.push((Some(context.to_owned()), source.get(&path).await?));
+    }
     for subject in subjects.iter().map(text) {
         let (path, escaped) = (versions_path(subject), escape(subject));
         // In this order, a version that is registered meanwhile is not taken for a deleted one.
@@ -117,14 +123,23 @@ fn in_reference_order(mut pending: Vec<(Value, bool)>) -> Vec<(Value, bool)> {
     loop {
         let before = ordered.len();
         ordered.extend(pending.extract_if(.., |(it, _)| {
-            items(&it["references"]).iter().all(|it| placed.contains(&name(it)))
+            let context = split_subject(text(&it["subject"])).0;
+            items(&it["references"]).iter().all(|it| placed.contains(&key(context, it)))
         }));
         if ordered.len() == before {
             ordered.append(&mut pending);
             return ordered;
         }
-        placed.extend(ordered[before..].iter().map(|(it, _)| name(it)));
+        placed.extend(ordered[before..].iter().map(|(it, _)| key("", it)));
     }
+}
+
+/// The context, subject and number of a version, or of a reference in `context`.
+fn key(context: &str, version: &Value) -> (String, String, Option<i64>) {
+    let subject = text(&version["subject"]);
+    let (own, name) = split_subject(subject);
+    let context = if name == subject { context } else { own };
+    (context.to_owned(), name.to_owned(), version["version"].as_i64())
 }
 
 fn name(version: &Value) -> String {
@@ -133,8 +148,13 @@ fn name(version: &Value) -> String {
 
 /// Tries the import on an empty registry in memory. Removes the versions that it refuses, and returns the reasons.
 fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String> {
-    let context =
-        Context { allows: &|_, _| true, bytes_max: usize::MAX, restores: 0, feature_level };
+    let context = Context {
+        allows: &|_, _| true,
+        bytes_max: usize::MAX,
+        restores: 0,
+        feature_level,
+        cluster_id: "",
+    };
     let (mut state, mut reasons) = (State::default(), Vec::new());
     let mut apply = |method: &str, target: String, body: &Value| {
         let request = Request { method: method.to_owned(), target, body: body.to_string().into() };
@@ -150,8 +170,8 @@ fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String
         let refusal = apply("POST", versions_path(text(&version["subject"])), version);
         refusal.map(|it| reasons.push(format!("cannot import {}: {it}", name(version)))).is_none()
     });
-    let kept: BTreeSet<&str> =
-        contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
+    let subjects = contents.versions.iter().map(|(it, _)| text(&it["subject"]));
+    let kept: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
     contents.configs.retain(|(subject, _)| subject.as_deref().is_none_or(|it| kept.contains(it)));
     reasons
 }
@@ -198,17 +218,20 @@ mod tests {
             (version, false)
         };
         let uses = |subject| json!([{"name": "a.json", "subject": subject, "version": 1}]);
+        let draft = "https://json-schema.org/draft/2020-12/schema";
         let versions = in_reference_order(vec![
-            version(1, "user", json!({"$ref": "a.json"}), uses("lookahead")),
-            version(2, "lookahead", json!({"pattern": "(?=a)"}), Value::Null),
-            version(3, ":.context:s", json!({}), Value::Null),
+            version(1, "user", json!({"$ref": "a.json"}), uses("dynamic")),
+            version(2, "dynamic", json!({"$schema": draft, "$dynamicRef": "#a"}), Value::Null),
+            version(1, ":.c:user", json!({"$ref": "a.json"}), uses("s")),
+            version(5, ":.c:s", json!({"type": "null"}), Value::Null),
             version(4, "orphan", json!({}), uses("missing")),
             version(5, "good", json!({}), Value::Null),
         ]);
-        let configs =
-            [None, Some("good"), Some("user")].map(|it| (it.map(str::to_owned), json!({})));
+        let configs = [None, Some("good"), Some("user"), Some(":.c:")]
+            .map(|it| (it.map(str::to_owned), json!({})));
         let mut contents = Contents { versions, configs: configs.into(), modes: Vec::new() };
-        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 4);
-        assert_eq!((contents.versions[0].0["id"].as_i64(), contents.configs.len()), (Some(5), 2));
+        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX).len(), 3);
+        let kept: Vec<_> = contents.versions.iter().map(|(it, _)| text(&it["subject"])).collect();
+        assert_eq!((kept, contents.configs.len()), (vec![":.c:s", "good", ":.c:user"], 3));
     }
 }

@@ -162,3 +162,25 @@ fn commands_do_only_what_they_were_asked() {
     let consumed = up.run("consume plain -e --decode");
     assert!(consumed.out == "{}\n" && !consumed.err.contains("decode"), "{}", consumed.err);
 }
+
+#[test]
+fn an_imported_context_keeps_an_id_that_the_default_one_also_has() {
+    let port = Ports::take(1);
+    let (source, target) = (Up::with_registry(1, cluster(), port.first), Up::with(cluster()));
+    let record = r#"{"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}"#;
+    assert_eq!(source.run_with("schema register :.old:r - -t avro", record).code, 0);
+    let list = r#"{"type": "array", "items": "R"}"#;
+    assert_eq!(
+        source.run_with("schema register :.old:a-value - -t avro -r R=:.old:r", list).code,
+        0
+    );
+    for (subject, text) in [("one", "\"int\""), ("two", "\"string\"")] {
+        assert_eq!(target.run_with(&format!("schema register {subject} - -t avro"), text).code, 0);
+    }
+    let import = format!("schema import http://127.0.0.1:{}", port.first);
+    assert_eq!(target.ok(&import), "imported 2 versions\n");
+    target.ok("topic create a -c klamm.schema.value.validation=full -c klamm.schema.value.subject=:.old:a-value");
+    assert_eq!(target.run_with("produce a --encode=:.old:a-value", r#"[{"n":1}]"#).code, 0);
+    assert_eq!(target.run_with("produce a --encode=two", "\"text\"").code, 1);
+    assert_eq!(target.ok("consume a -e --decode"), "[{\"n\":1}]\n");
+}

@@ -28,7 +28,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// Kafka's feature for share groups. Level 1 enables them (KIP-932), and 2 adds dead-letter topics (KIP-1191).
 pub const SHARE_VERSION: &str = "share.version";
 
-/// Which records the schema registry may write. Level 0 makes it read-only, and 2 adds metadata and rules.
+/// Which records the schema registry may write. Level 0 makes it read-only, and 2 adds metadata, rules and contexts.
 pub const SCHEMA_VERSION: &str = "klamm.schema.version";
 
 /// The records that every build reads.

@@ -6,7 +6,11 @@ use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, On
 
 use super::print::type_name;
 use crate::error::{bail, ensure};
+use crate::limits::ELEMENTS_MAX;
 use crate::{Error, Result};
+
+/// Messages of the reader and of the writer that have yet to be compared.
+type Pending = Vec<(MessageDescriptor, MessageDescriptor)>;
 
 pub(crate) fn can_read(reader: &FileDescriptor, writer: &FileDescriptor) -> Result {
     let (read, written) = (reader.package_name(), writer.package_name());
@@ -16,14 +20,19 @@ pub(crate) fn can_read(reader: &FileDescriptor, writer: &FileDescriptor) -> Resu
         .parent_pool()
         .all_messages()
         .filter(|it| it.parent_file() == *writer && !it.is_map_entry());
-    let (mut pending, mut seen) = (own.collect::<Vec<_>>(), BTreeSet::new());
-    while let Some(written) = pending.pop() {
-        let name = written.full_name();
-        if seen.insert(name.to_owned()) {
-            let Some(read) = reader.parent_pool().get_message_by_name(name) else {
-                bail!("the reader lacks the message {name}")
-            };
-            message(&read, &written, &mut pending).map_err(|error| error.at(name))?;
+    let mut pending = Vec::new();
+    for written in own {
+        let Some(read) = reader.parent_pool().get_message_by_name(written.full_name()) else {
+            bail!("the reader lacks the message {}", written.full_name())
+        };
+        pending.push((read, written));
+    }
+    let mut seen = BTreeSet::new();
+    while let Some((read, written)) = pending.pop() {
+        if seen.insert([&read, &written].map(|it| it.full_name().to_owned())) {
+            ensure!(seen.len() <= ELEMENTS_MAX, "more than {ELEMENTS_MAX} pairs of messages");
+            message(&read, &written, &mut pending)
+                .map_err(|error| error.at(written.full_name()))?;
         }
     }
     Ok(())
@@ -32,7 +41,7 @@ pub(crate) fn can_read(reader: &FileDescriptor, writer: &FileDescriptor) -> Resu
 fn message(
     reader: &MessageDescriptor,
     writer: &MessageDescriptor,
-    pending: &mut Vec<MessageDescriptor>,
+    pending: &mut Pending,
 ) -> Result {
     for (one, other) in [(reader, writer), (writer, reader)] {
         let is_unmatched =
@@ -72,11 +81,7 @@ fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|it| !it.is_synthetic())
 }
 
-fn field(
-    reader: &FieldDescriptor,
-    writer: &FieldDescriptor,
-    pending: &mut Vec<MessageDescriptor>,
-) -> Result {
+fn field(reader: &FieldDescriptor, writer: &FieldDescriptor, pending: &mut Pending) -> Result {
     let (read, written) = (reader.kind(), writer.kind());
     ensure!(reader.is_group() == writer.is_group(), "it is a group in only one of the schemas");
     if let (Kind::Message(read), Kind::Message(written)) = (&read, &written)
@@ -89,28 +94,31 @@ fn field(
             .try_for_each(|(read, written)| kind(&read.kind(), &written.kind(), pending));
     }
     kind(&read, &written, pending)?;
-    // Repeated numbers may be packed, which is another encoding.
+    // Repeated numbers may be packed, which only a repeated field can read.
     let is_delimited = matches!(read, Kind::String | Kind::Bytes | Kind::Message(_));
-    ensure!(
-        is_delimited || reader.is_list() == writer.is_list(),
-        "it is repeated in only one of the schemas"
-    );
+    ensure!(is_delimited || reader.is_list() || !writer.is_list(), "only the writer repeats it");
     Ok(())
 }
 
-fn kind(read: &Kind, written: &Kind, pending: &mut Vec<MessageDescriptor>) -> Result {
+fn kind(read: &Kind, written: &Kind, pending: &mut Pending) -> Result {
     ensure!(
         encoding(read) == encoding(written),
         "{} cannot be read as {}",
         type_name(written),
         type_name(read)
     );
-    pending.extend(written.as_message().cloned());
+    pending.extend(read.as_message().cloned().zip(written.as_message().cloned()));
     Ok(())
 }
 
-/// Equal for types that can be read as each other.
+/// Equal for types that can be read as each other. A message may move to another package.
 fn encoding(kind: &Kind) -> String {
+    if let Kind::Message(it) = kind {
+        return format!(
+            "message {}",
+            it.full_name()[it.package_name().len()..].trim_start_matches('.')
+        );
+    }
     type_name(match kind {
         Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => &Kind::Int64,
         Kind::Sint32 => &Kind::Sint64,

@@ -7,19 +7,13 @@ use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, Serialize
 use serde_json::{Value, json};
 
 use super::{Compiled, Plan};
-use crate::error::bail;
+use crate::error::{bail, ensure};
 use crate::framing::Payload;
 use crate::input::write_zigzag;
 use crate::limits::{DECODED_BYTES_MAX, deeper};
 use crate::{Budget, Error, Result};
 
-/// Writes the message indexes and the message.
-pub(crate) fn encode(
-    Compiled { file, numbering }: &Compiled,
-    name: Option<&str>,
-    value: &Value,
-    out: &mut Vec<u8>,
-) -> Result {
+fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDescriptor> {
     let find = |name: &str| {
         file.parent_pool()
             .get_message_by_name(name)
@@ -32,6 +26,26 @@ pub(crate) fn encode(
     let Some(message) = message else {
         bail!("the schema has no message {}", name.unwrap_or("types"))
     };
+    Ok(message)
+}
+
+/// Whether a message has other positions in the text than in the descriptor.
+pub(crate) fn has_two_positions(Compiled { file, numbering }: &Compiled, name: &str) -> bool {
+    find_message(file, Some(name)).is_ok_and(|message| {
+        // A descriptor's path alternates between field numbers and positions.
+        let in_descriptor = message.path().iter().skip(1).step_by(2).map(|it| *it as usize);
+        !in_descriptor.eq(numbering.path(&message))
+    })
+}
+
+/// Writes the message indexes and the message.
+pub(crate) fn encode(
+    Compiled { file, numbering }: &Compiled,
+    name: Option<&str>,
+    value: &Value,
+    out: &mut Vec<u8>,
+) -> Result {
+    let message = find_message(file, name)?;
     let indexes = numbering.path(&message);
     let indexes = if indexes == [0] { &[] } else { &indexes[..] };
     write_zigzag(out, indexes.len() as i64);
@@ -62,11 +76,25 @@ pub(crate) fn decode(
     budget: &mut Budget,
 ) -> Result<String> {
     let (name, data) = plan.validate(payload, budget)?;
-    let message =
-        file.parent_pool().get_message_by_name(name).expect("the plan was built from this pool");
+    let read = |name| {
+        let message = file.parent_pool().get_message_by_name(name);
+        DynamicMessage::decode(message.expect("the plan was built from this pool"), data)
+    };
+    let mut decoded = read(name).map_err(Error::new)?;
+    // Most payloads are valid as any message, so only their fields show which numbering the producer used.
+    let fits = |it: &DynamicMessage| it.unknown_fields().next().is_none();
+    if let Some(other) = plan.counting_entries(payload, budget).filter(|it| *it != name)
+        && let Some(alternative) = read(other).ok().filter(fits)
+    {
+        ensure!(
+            !fits(&decoded),
+            "it is {name} if a Java producer wrote it, and {other} otherwise; hint: declare nested \
+             messages before map fields"
+        );
+        decoded = alternative;
+    }
     let mut serializer = serde_json::Serializer::new(Output::default());
     let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
-    let decoded = DynamicMessage::decode(message, data).map_err(Error::new)?;
     decoded.serialize_with_options(&mut serializer, &options).map_err(Error::new)?;
     String::from_utf8(serializer.into_inner().bytes).map_err(Error::new)
 }

@@ -3,7 +3,9 @@
 mod builtin;
 mod compatibility;
 mod convert;
+mod imports;
 mod numbering;
+mod placeholder;
 mod print;
 mod repair;
 mod validate;
@@ -22,9 +24,10 @@ use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 pub(crate) use self::compatibility::can_read;
-pub(crate) use self::convert::{decode, encode};
-use self::numbering::Numbering;
+pub(crate) use self::convert::{decode, encode, has_two_positions};
+pub(crate) use self::imports::describe_imports;
 pub(crate) use self::numbering::depends_on_entries;
+use self::numbering::{Numbering, has_groups};
 pub(crate) use self::print::{Style, print};
 pub(crate) use self::validate::Plan;
 use crate::error::ensure;
@@ -45,6 +48,11 @@ impl Compiled {
     pub(crate) fn shifted_messages(&self) -> Vec<(String, usize)> {
         self.numbering.shifted(&self.file)
     }
+
+    /// The schema's text if its map fields followed its nested messages.
+    pub(crate) fn with_messages_first(&self) -> String {
+        print(&self.file, if has_groups(&self.file) { Style::Plain } else { Style::MessagesFirst })
+    }
 }
 
 /// Whether the text is a serialized descriptor.
@@ -60,24 +68,28 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<(Comp
             string::encode(1, &ROOT.to_owned(), &mut encoded);
             let file = File::decode_file_descriptor_proto(&encoded[..]).map_err(Error::new)?;
             let file = compile(file, dependencies)?;
-            print(
-                &file,
-                if depends_on_entries(&file) { Style::DeclaredEntries } else { Style::Plain },
-            )
+            let style = match (depends_on_entries(&file), has_groups(&file)) {
+                (false, _) => Style::Plain,
+                (true, false) => Style::Placeholders,
+                (true, true) => Style::DeclaredEntries,
+            };
+            print(&file, style)
         }
         Err(_) => text.to_owned(),
     };
     ensure!(text.len() <= SCHEMA_BYTES_MAX, "the schema is larger than {SCHEMA_BYTES_MAX} bytes");
     check_nesting(&text)?;
     let source = File::from_source(ROOT, &text).map_err(|it| with_position(&it))?;
+    // Finding placeholders takes quadratic time.
+    count_file(&mut Elements::default(), source.file_descriptor_proto())?;
     let numbering = Numbering::of(source.file_descriptor_proto());
-    let mut error = match compile(source.clone(), dependencies) {
+    let mut error = match compile(placeholder::resolve(&source), dependencies) {
         Ok(file) => return Ok((Compiled { file, numbering }, text)),
         Err(error) => error,
     };
     for repaired in repair::candidates(&text, source.file_descriptor_proto()) {
         let Ok(source) = File::from_source(ROOT, &repaired) else { continue };
-        match compile(source, dependencies) {
+        match compile(placeholder::resolve(&source), dependencies) {
             Ok(file) => return Ok((Compiled { file, numbering }, repaired)),
             Err(remaining) => error = remaining,
         }

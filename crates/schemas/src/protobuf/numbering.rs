@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
+use super::placeholder::position_of_placeholder;
+
 /// How the text of one schema numbers its nested messages.
 pub(crate) struct Numbering {
-    /// The full names of the entries that the text does not declare.
+    /// The full names of the entries for which the text has neither a declaration nor a placeholder.
     implied: BTreeSet<String>,
 }
 
@@ -18,10 +20,12 @@ impl Numbering {
     /// `source` is parsed but not compiled, so the `map_entry` option of a declared entry is not interpreted yet.
     pub(super) fn of(source: &FileDescriptorProto) -> Self {
         fn collect(scope: &str, messages: &[DescriptorProto], implied: &mut BTreeSet<String>) {
-            for message in messages {
+            for (index, message) in messages.iter().enumerate() {
                 let name = format!("{scope}.{}", message.name());
                 collect(&name, &message.nested_type, implied);
-                if message.options.as_ref().is_some_and(|it| it.map_entry == Some(true)) {
+                if message.options.as_ref().is_some_and(|it| it.map_entry == Some(true))
+                    && position_of_placeholder(&messages[..index], message).is_none()
+                {
                     implied.insert(name.trim_start_matches('.').to_owned());
                 }
             }
@@ -67,6 +71,13 @@ impl Numbering {
 pub(crate) fn depends_on_entries(file: &FileDescriptor) -> bool {
     messages_of(file).any(|parent| {
         parent.child_messages().skip_while(|it| !it.is_map_entry()).any(|it| !it.is_map_entry())
+    })
+}
+
+/// Whether a group declares one of the messages, which then cannot be separated from its field.
+pub(super) fn has_groups(file: &FileDescriptor) -> bool {
+    messages_of(file).any(|it| {
+        it.fields().any(|it| it.is_group()) || it.child_extensions().any(|it| it.is_group())
     })
 }
 

@@ -9,6 +9,8 @@ use prost_reflect::{
     MessageDescriptor, Syntax, Value,
 };
 
+use super::placeholder;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     Plain,
@@ -16,6 +18,10 @@ pub(crate) enum Style {
     Sorted,
     /// A map is a repeated field and its entry message, so that the text has the positions of the descriptor.
     DeclaredEntries,
+    /// Nested messages precede the fields, with placeholders for the entries among them.
+    Placeholders,
+    /// Nested messages precede the fields, so that the position of a map field among them does not show.
+    MessagesFirst,
 }
 
 pub(crate) fn print(file: &FileDescriptor, style: Style) -> String {
@@ -96,6 +102,9 @@ impl Printer {
     fn message_as(&mut self, head: &str, message: &MessageDescriptor) {
         self.block(head, &message.options(), |out| {
             let mut pending = message.child_messages().collect();
+            if matches!(out.style, Style::Placeholders | Style::MessagesFirst) {
+                pending = out.declare_messages(pending);
+            }
             let mut oneofs = BTreeSet::new();
             for field in out.ordered(message.fields()) {
                 let proto = field.field_descriptor_proto();
@@ -130,6 +139,23 @@ impl Printer {
             }
             out.reserved_names(message.reserved_names());
         });
+    }
+
+    /// Prints the messages that are no map entries, and returns the entries. There must be no groups.
+    fn declare_messages(&mut self, mut nested: Pending) -> Pending {
+        let count = nested.iter().rposition(|it| !it.is_map_entry()).map_or(0, |it| it + 1);
+        for message in nested.range(..count) {
+            if !message.is_map_entry() {
+                self.message(message);
+            } else if self.style == Style::Placeholders {
+                let name = format!("{}{}", message.name(), placeholder::SUFFIX);
+                self.line(&format!(
+                    "message {name} {{}} // Keeps the positions of the next messages."
+                ));
+            }
+        }
+        nested.retain(MessageDescriptor::is_map_entry);
+        nested
     }
 
     fn ordered(&self, fields: impl Iterator<Item = FieldDescriptor>) -> Vec<FieldDescriptor> {

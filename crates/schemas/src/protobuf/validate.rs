@@ -135,6 +135,18 @@ impl Plan {
         }
     }
 
+    /// The name of the message that the payload is if its producer counted entries, if it is valid as that.
+    pub(super) fn counting_entries(
+        &self,
+        payload: Payload<'_>,
+        budget: &mut Budget,
+    ) -> Option<&str> {
+        let (message, data) = self.select(payload, 1).filter(|it| !it.0.is_map_entry)?;
+        self.message(message, &mut Input(data), None, 0, budget)
+            .ok()
+            .map(|()| message.name.as_str())
+    }
+
     /// Follows a list of positions, and returns the message and its data. An empty list means the first message.
     #[inline]
     fn select<'a>(&self, payload: Payload<'a>, numbering: usize) -> Option<(&Message, &'a [u8])> {

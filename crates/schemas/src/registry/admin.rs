@@ -12,6 +12,7 @@ use super::error::{
 use super::read::parse_version;
 use super::request::Body;
 use super::state::{Key, LastId, Mode, Settings, Version};
+use super::subject::{check_name, context_of, is_context};
 use super::{Action, ApiError, Call, Result};
 
 impl Call<'_> {
@@ -61,12 +62,14 @@ impl Call<'_> {
         self.writable_mode(subject)?;
         let (state, is_permanent) = (self.state, self.target.flag("permanent"));
         let numbers: BTreeSet<_> = versions.iter().map(|it| it.0).collect();
-        let remains = |id| {
-            state.uses_of(id, is_permanent).any(|it| it.0 != subject || !numbers.contains(&it.1))
+        let remains = |scope: &str, id| {
+            state
+                .uses_of(scope, id, is_permanent)
+                .any(|it| it.0 != subject || !numbers.contains(&it.1))
         };
-        if let Some((number, id)) = state
+        if let Some((number, _, id)) = state
             .referrers(subject, is_permanent)
-            .find(|it| numbers.contains(&it.0) && remains(it.1))
+            .find(|it| numbers.contains(&it.0) && remains(it.1, it.2))
         {
             return Err(ApiError::new(
                 REFERENCED,
@@ -74,7 +77,7 @@ impl Call<'_> {
             ));
         }
         for &(number, Version { id, .. }) in versions {
-            let key = Key::Version(subject.to_owned(), number);
+            let key = Key::Version(subject.to_owned(), number).within(subject);
             self.records.push(if is_permanent {
                 key.remove()
             } else {
@@ -84,8 +87,8 @@ impl Call<'_> {
         let ids: BTreeSet<_> = versions.iter().map(|it| it.1.id).collect();
         self.records.extend(
             ids.into_iter()
-                .filter(|id| is_permanent && !remains(*id))
-                .map(|id| Key::Schema(id).remove()),
+                .filter(|id| is_permanent && !remains(subject, *id))
+                .map(|id| Key::Schema(id).within(subject).remove()),
         );
         Ok(())
     }
@@ -131,6 +134,12 @@ impl Call<'_> {
 
     pub(super) fn mode(&mut self, method: &str, subject: Option<&str>) -> Result {
         let (name, own) = self.own_settings(method, subject)?;
+        if method == "DELETE" && self.target.flag("recursive") && is_context(name) {
+            let below = self.state.configured().filter(|it| context_of(it) == name && *it != name);
+            for subject in below {
+                self.store(subject, Settings { mode: None, ..self.state.own_settings(subject) })?;
+            }
+        }
         if method != "PUT" {
             let settings = self.get_or_clear(
                 method,
@@ -142,13 +151,13 @@ impl Call<'_> {
         }
         let mut body = Body::parse(self.body)?;
         let mode = body.take_constant("mode", INVALID_MODE)?;
-        let mode = Some(mode.ok_or_else(|| ApiError::new(INVALID_MODE, "The mode is missing"))?);
-        let has_versions = || {
-            self.state
-                .versions
-                .iter()
-                .any(|(key, it)| !it.deleted && subject.is_none_or(|it| it == &*key.0))
-        };
+        // A null clears the mode, and Java omits it.
+        if mode.is_none() && !body.is_empty() {
+            return Err(ApiError::new(INVALID_MODE, "The mode is missing"));
+        }
+        let covers = |it: &str| name.is_empty() || name == it || name == context_of(it);
+        let has_versions =
+            || self.state.versions.iter().any(|(key, it)| !it.deleted && covers(&key.0));
         if mode == Some(Mode::Import)
             && own.mode != mode
             && !self.target.flag("force")
@@ -161,7 +170,7 @@ impl Call<'_> {
         self.store(name, Settings { mode, ..own })?;
         // Klamm's extension: new schemas get higher ids, whichever of these are imported.
         let reserved: Option<i32> = body.take("reservedMaxId", INVALID_MODE)?;
-        if reserved.is_some() && (subject.is_some() || mode != Some(Mode::Import)) {
+        if reserved.is_some() && (!name.is_empty() || mode != Some(Mode::Import)) {
             let message = "reservedMaxId needs the mode IMPORT for the whole registry";
             return Err(ApiError::new(INVALID_MODE, message));
         }
@@ -171,19 +180,20 @@ impl Call<'_> {
         Ok(without_nulls(json!({"mode": mode, "reservedMaxId": reserved})))
     }
 
-    /// Any client may read the settings of the registry.
+    /// Any client may read the settings of the registry and of a context.
     fn own_settings<'s>(
         &mut self,
         method: &str,
         subject: Option<&'s str>,
     ) -> Result<(&'s str, Settings)> {
-        if method != "GET" || subject.is_some() {
-            self.authorize(
-                if method == "GET" { Action::Read } else { Action::Configure },
-                subject,
-            )?;
-        }
         let name = subject.unwrap_or_default();
+        check_name(name)?;
+        let subject = Some(name).filter(|it| !is_context(it));
+        if method != "GET" {
+            self.authorize(Action::Configure, subject)?;
+        } else if subject.is_some() {
+            self.authorize(Action::Read, subject)?;
+        }
         Ok((name, self.state.own_settings(name)))
     }
 
@@ -195,7 +205,7 @@ impl Call<'_> {
         cleared: Settings,
         (code, what): (u32, &str),
     ) -> Result<Settings> {
-        if !subject.is_empty()
+        if !is_context(subject)
             && cleared == self.state.own_settings(subject)
             && !self.target.flag("defaultToGlobal")
         {
@@ -211,10 +221,12 @@ impl Call<'_> {
         Ok(self.state.settings(subject))
     }
 
-    fn store(&mut self, subject: &str, settings: Settings) -> Result<()> {
-        let (key, before) = (Key::Settings(subject.to_owned()), self.state.own_settings(subject));
+    pub(super) fn store(&mut self, subject: &str, settings: Settings) -> Result<()> {
+        let (key, before) =
+            (Key::Settings(subject.to_owned()).within(subject), self.state.own_settings(subject));
         if settings != before {
             if before == Settings::default() {
+                self.require_contexts(subject)?;
                 self.check_capacity("")?;
             }
             self.records.push(if settings == Settings::default() {

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::State;
 use super::state::Definition;
+use super::subject::without_default_context;
 use crate::framing::{self, Payload, SchemaId};
 use crate::{Budget, Error, Format, Validator};
 
@@ -111,13 +112,15 @@ impl<'a> Checker<'a> {
     }
 
     fn select(&mut self, id: SchemaId, budget: &mut Budget) -> Result<(), Failure> {
-        let (state, subject) = (self.state, &self.rule.subject);
+        let (state, subject) = (self.state, without_default_context(&self.rule.subject));
         let mut steps = LOOKUP_STEPS;
         let mut is_allowed = |(name, _): (&str, i32)| {
             steps += 1;
             subject.strip_suffix('*').map_or(name == subject, |prefix| name.starts_with(prefix))
         };
-        let found = state.find(id).find(|(id, _)| state.uses_of(*id, false).any(&mut is_allowed));
+        let found = state
+            .find(subject, id)
+            .find(|(id, _)| state.uses_of(subject, *id, false).any(&mut is_allowed));
         budget.add_overhead(steps);
         let (_, definition) = found.ok_or_else(|| {
             Failure::Unmatched(Error::new(format_args!(
@@ -135,12 +138,12 @@ impl<'a> Checker<'a> {
         let validator = match &self.validator {
             Some(validator) => validator,
             None => {
-                let subject = &self.rule.subject;
+                let subject = without_default_context(&self.rule.subject);
                 let latest = self
                     .state
                     .versions_of(subject, false)
                     .next_back()
-                    .and_then(|(_, it)| self.state.definition(it.id).ok());
+                    .and_then(|(_, it)| self.state.definition(subject, it.id).ok());
                 let latest = latest.filter(|it| it.schema_type == Format::Json);
                 let latest = latest.ok_or_else(|| {
                     Failure::Unmatched(Error::new(format_args!(

@@ -23,6 +23,7 @@ pub(super) const INVALID_MODE: u32 = 42204;
 pub(super) const NOT_PERMITTED: u32 = 42205;
 pub(super) const REFERENCED: u32 = 42206;
 pub(super) const INVALID_SUBJECT: u32 = 42208;
+pub(super) const CONTEXT_NOT_EMPTY: u32 = 42211;
 
 /// A failed request.
 #[derive(Debug, thiserror::Error)]

@@ -3,12 +3,14 @@
 
 mod admin;
 mod check;
+mod contexts;
 mod contract;
 mod error;
 mod read;
 mod register;
 mod request;
 mod state;
+mod subject;
 
 use serde_json::{Value, json};
 
@@ -17,8 +19,9 @@ pub use self::error::ApiError;
 use self::request::Target;
 pub use self::request::{Request, Response};
 pub use self::state::{Record, Reference, State};
+pub use self::subject::split_subject;
 
-/// The highest level of `klamm.schema.version`. Level 2 adds metadata, rules and `validateNewSchemas` (ADR 0029).
+/// The highest level of `klamm.schema.version`. Level 2 adds metadata, rules, `validateNewSchemas` and contexts.
 pub const FEATURE_LEVEL_MAX: i16 = 2;
 
 type Result<T = Value> = std::result::Result<T, ApiError>;
@@ -46,6 +49,8 @@ pub struct Context<'a> {
     pub restores: u64,
     /// The finalized level of `klamm.schema.version`.
     pub feature_level: i16,
+    /// The id of the Kafka cluster.
+    pub cluster_id: &'a str,
 }
 
 /// The result of a request.
@@ -71,7 +76,7 @@ pub fn decide(state: &State, context: &Context<'_>, request: &Request) -> Decisi
     };
     match call.route(&request.method) {
         Ok(body) => Decision {
-            response: Response { status: 200, body },
+            response: Response { status: if body.is_empty() { 204 } else { 200 }, body },
             records: call.records,
             denied: None,
         },
@@ -94,7 +99,21 @@ impl Call<'_> {
         let text = |described: Value| described["schema"].as_str().unwrap_or_default().to_owned();
         let value = match (method, &path[..]) {
             ("GET" | "POST", []) => json!({}),
-            ("GET", ["contexts"]) => json!(["."]),
+            ("GET", ["v1", "metadata", "id"]) => {
+                let clusters = json!({
+                    "kafka-cluster": self.context.cluster_id,
+                    "schema-registry-cluster": "schema-registry",
+                });
+                json!({"id": "", "scope": {"path": [], "clusters": clusters}})
+            }
+            ("GET", ["v1", "metadata", "version"]) => {
+                json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""})
+            }
+            ("GET", ["v1", "metadata", "deployment"]) => json!({"attributes": []}),
+            ("GET", ["contexts"]) => self.list_contexts(),
+            ("DELETE", ["contexts", name]) => {
+                return self.delete_context(name).map(|()| String::new());
+            }
             ("GET", ["schemas"]) => return self.list_schemas(),
             ("GET", ["schemas", "types"]) => json!(["JSON", "PROTOBUF", "AVRO"]),
             ("GET", ["schemas", "ids" | "guids", id]) => self.get_schema(id)?,
@@ -152,7 +171,7 @@ impl Call<'_> {
     }
 
     fn authorize(&mut self, action: Action, subject: Option<&str>) -> Result<()> {
-        subject.map_or(Ok(()), request::check_subject)?;
+        subject.map_or(Ok(()), subject::check_subject)?;
         if (self.context.allows)(action, subject) {
             return Ok(());
         }
@@ -171,6 +190,13 @@ impl Call<'_> {
         Err(ApiError::not_permitted(format!(
             "{what} requires klamm.schema.version 2; hint: run `klamm cluster finalize`"
         )))
+    }
+
+    fn require_contexts(&self, subject: &str) -> Result<()> {
+        match subject::context_of(subject) {
+            "" => Ok(()),
+            _ => self.require_level_2("A context"),
+        }
     }
 
     /// The second half of the registry is kept for subjects that are still small, so that one cannot fill it for all.

@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 use super::error::{
     FORBIDDEN, INVALID_VERSION, SCHEMA_NOT_FOUND, SUBJECT_NOT_FOUND, VERSION_NOT_FOUND,
 };
-use super::request::DEFAULT_CONTEXT;
 use super::state::{Definition, Version};
+use super::subject::{ALL_CONTEXTS, context_name, context_of, qualify, split_subject};
 use super::{Action, ApiError, Call, Result};
 use crate::Format;
 use crate::framing::{Guid, SchemaId};
 
 const LISTING_BYTES_MAX: usize = 16 << 20;
 
-impl Call<'_> {
+impl<'a> Call<'a> {
     pub(super) fn list_subjects(&self) -> Value {
         let subjects: BTreeSet<_> = self.listed().map(|(subject, ..)| subject).collect();
         let is_deleted = |subject: &str| self.state.versions_of(subject, false).next().is_none();
@@ -42,38 +42,41 @@ impl Call<'_> {
                     "The response is larger than 16 MiB; hint: use offset and limit",
                 ));
             }
-            let described = summarize(version.id, self.state.definition(version.id)?);
+            let described = summarize(version.id, self.state.definition(subject, version.id)?);
             out += &format!("{},", with_version(described, subject, (number, version)));
         }
         Ok(format!("[{}]", out.trim_end_matches(',')))
     }
 
     fn listed(&self) -> impl Iterator<Item = (&str, i32, Version)> {
-        // Clients ask for all contexts with this prefix.
-        let (prefix, with_deleted) = (
-            self.target
-                .get("subjectPrefix")
-                .trim_start_matches(":*:")
-                .trim_start_matches(DEFAULT_CONTEXT),
-            self.with_deleted(),
-        );
+        let (context, with_deleted) = (&self.target.context, self.with_deleted());
+        let unrestricted = if context.is_empty() { ALL_CONTEXTS } else { "" };
+        let prefix = self.target.all("subjectPrefix").last().unwrap_or(unrestricted);
+        let (anywhere, qualified) = (prefix.strip_prefix(ALL_CONTEXTS), qualify(context, prefix));
+        let is_wanted = move |subject: &str| match anywhere {
+            Some(prefix) => split_subject(subject).1.starts_with(prefix),
+            None => {
+                subject.starts_with(&qualified) && context_of(subject) == context_of(&qualified)
+            }
+        };
         let all = self
             .state
             .versions
             .iter()
             .map(|((subject, number), version)| (&**subject, *number, *version));
         all.filter(move |(subject, _, it)| {
-            subject.starts_with(prefix) && (with_deleted || !it.deleted) && self.may_read(subject)
+            is_wanted(subject) && (with_deleted || !it.deleted) && self.may_read(subject)
         })
     }
 
     pub(super) fn list_versions(&mut self, subject: &str) -> Result {
         self.authorize(Action::Read, Some(subject))?;
         let all = self.versions(subject, self.with_deleted())?.into_iter();
+        let negates = self.target.flag("deletedAsNegative");
         Ok(self
             .target
             .page(all.filter(|(_, it)| it.deleted || !self.target.flag("deletedOnly")))
-            .map(|it| it.0)
+            .map(|(number, it)| if it.deleted && negates { -number } else { number })
             .collect())
     }
 
@@ -91,13 +94,19 @@ impl Call<'_> {
             properties.is_object() && wanted.all(|(key, value)| properties[key] == value)
         };
         let mut all = self.versions(subject, self.with_deleted())?.into_iter();
-        let found = all.rfind(|(_, it)| self.state.definition(it.id).is_ok_and(has_properties));
+        let found =
+            all.rfind(|(_, it)| self.state.definition(subject, it.id).is_ok_and(has_properties));
         let found = found.ok_or_else(|| ApiError::new(SCHEMA_NOT_FOUND, "Schema not found"))?;
         self.describe_version(subject, found)
     }
 
     pub(super) fn list_ids(&mut self, guid: &str) -> Result {
-        Ok(json!([{"context": ".", "id": self.readable_id(guid)?}]))
+        let mut all = self.readable_ids(guid)?;
+        all.dedup_by_key(|it| it.0);
+        let all = all
+            .into_iter()
+            .map(|(context, id)| json!({"context": context_name(context), "id": id}));
+        Ok(self.target.page(all).collect())
     }
 
     pub(super) fn list_referrers(&mut self, subject: &str, version: &str) -> Result {
@@ -105,16 +114,25 @@ impl Call<'_> {
         let (number, _) = self.version(subject, version, true)?;
         let ids: BTreeSet<_> = self
             .state
-            .referrers(subject, false)
+            .referrers(subject, self.with_deleted())
             .filter(|it| it.0 == number)
-            .map(|it| it.1)
+            .map(|it| it.2)
             .collect();
         Ok(self.target.page(ids.into_iter()).collect())
     }
 
     pub(super) fn get_schema(&mut self, id: &str) -> Result {
-        let id = self.readable_id(id)?;
-        let mut described = self.describe(id, self.state.definition(id)?)?;
+        let (context, id) = self.readable_ids(id)?[0];
+        let mut described = self.describe(id, self.state.definition(context, id)?)?;
+        let uses = self.state.uses_of(context, id, true).filter(|it| self.may_read(it.0));
+        let uses = uses.map(|(subject, number)| {
+            (subject, number, self.state.versions[&(subject.into(), number)])
+        });
+        let hint = split_subject(self.target.get("subject")).1;
+        let closest = uses.min_by_key(|it| (split_subject(it.0).1 != hint, it.2.deleted));
+        if let Some((subject, number, version)) = closest {
+            described = with_version(described, subject, (number, version));
+        }
         if self.target.flag("fetchMaxId") {
             described["maxId"] = self.state.last_id.id.into();
         }
@@ -122,10 +140,10 @@ impl Call<'_> {
     }
 
     pub(super) fn list_uses(&mut self, id: &str, with_versions: bool) -> Result {
-        let id = self.readable_id(id)?;
+        let (context, id) = self.readable_ids(id)?[0];
         let uses = self
             .state
-            .uses_of(id, self.with_deleted())
+            .uses_of(context, id, self.with_deleted())
             .filter(|(subject, _)| self.may_read(subject));
         let mut uses: Vec<_> = uses
             .map(|(subject, version)| {
@@ -140,20 +158,27 @@ impl Call<'_> {
         Ok(self.target.page(uses.into_iter()).collect())
     }
 
-    /// A client may read a schema if it may read any subject that has it.
-    fn readable_id(&mut self, text: &str) -> Result<i32> {
+    /// The contexts and ids that an id or a GUID names, at least one. A client may read a schema if it may read any
+    /// subject that has it.
+    fn readable_ids(&mut self, text: &str) -> Result<Vec<(&'a str, i32)>> {
         let state = self.state;
-        let wanted = text
-            .parse()
-            .map(SchemaId::Number)
-            .or_else(|_| Guid::try_from(text.to_owned()).map(SchemaId::Guid));
-        for (id, _) in wanted.into_iter().flat_map(|it| state.find(it)) {
-            if state
-                .uses_of(id, true)
-                .any(|(subject, _)| self.authorize(Action::Read, Some(subject)).is_ok())
-            {
-                return Ok(id);
+        let (wanted, only_context) = match text.parse() {
+            Ok(id) => (Some(SchemaId::Number(id)), Some(self.context_of_id(id))),
+            Err(_) => (Guid::try_from(text.to_owned()).ok().map(SchemaId::Guid), None),
+        };
+        let mut found = Vec::new();
+        for context in
+            state.contexts().filter(|it| only_context.as_ref().is_none_or(|only| only == it))
+        {
+            for (id, _) in wanted.into_iter().flat_map(|it| state.find(context, it)) {
+                let mut uses = state.uses_of(context, id, true);
+                if uses.any(|(subject, _)| self.authorize(Action::Read, Some(subject)).is_ok()) {
+                    found.push((context, id));
+                }
             }
+        }
+        if !found.is_empty() {
+            return Ok(found);
         }
         Err(match self.denied {
             Some(_) => {
@@ -161,6 +186,17 @@ impl Call<'_> {
             }
             None => ApiError::new(SCHEMA_NOT_FOUND, format!("Schema {text} not found")),
         })
+    }
+
+    /// The context that the request names. A deserializer names only a subject, which may have the id in any context.
+    fn context_of_id(&self, id: i32) -> String {
+        let hint = self.target.get("subject");
+        let subject = qualify(&self.target.context, hint);
+        let has_id = |context: &&str| {
+            self.state.uses_of(context, id, true).any(|it| split_subject(it.0).1 == hint)
+        };
+        let inferred = (subject == hint).then(|| self.state.contexts().find(has_id)).flatten();
+        inferred.unwrap_or(context_of(&subject)).to_owned()
     }
 
     pub(super) fn with_deleted(&self) -> bool {
@@ -195,7 +231,7 @@ impl Call<'_> {
 
     pub(super) fn describe_version(&self, subject: &str, version: (i32, Version)) -> Result {
         let id = version.1.id;
-        Ok(with_version(self.describe(id, self.state.definition(id)?)?, subject, version))
+        Ok(with_version(self.describe(id, self.state.definition(subject, id)?)?, subject, version))
     }
 
     pub(super) fn describe(&self, id: i32, definition: &Definition) -> Result {
@@ -206,7 +242,7 @@ impl Call<'_> {
             }
             (Format::Avro, "resolved") if !definition.references.is_empty() => {
                 for reference in self.state.all_references(definition) {
-                    if !self.may_read(&reference.subject) {
+                    if !self.may_read(reference.target()) {
                         let message = "User is denied operation Read on a referenced subject";
                         return Err(ApiError::new(FORBIDDEN, message));
                     }
@@ -253,8 +289,6 @@ pub(super) fn with_version(
 ) -> Value {
     described["subject"] = subject.into();
     described["version"] = number.into();
-    if version.deleted {
-        described["deleted"] = true.into();
-    }
+    described["deleted"] = version.deleted.into();
     described
 }

@@ -1,15 +1,19 @@
 //! The endpoints that take a schema: registration, import, lookup and the compatibility test.
 
+use std::cell::OnceCell;
 use std::sync::{Mutex, OnceLock};
 
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::contract::Stated;
-use super::error::{INCOMPATIBLE, INVALID_SCHEMA, INVALID_VERSION, SCHEMA_NOT_FOUND};
+use super::error::{
+    INCOMPATIBLE, INVALID_SCHEMA, INVALID_VERSION, SCHEMA_NOT_FOUND, VERSION_NOT_FOUND,
+};
 use super::read::{parse_version, with_version};
-use super::request::{Body, DEFAULT_CONTEXT};
+use super::request::Body;
 use super::state::{Compatibility, Definition, Key, LastId, Mode, Version};
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify};
 use super::{Action, ApiError, Call, Reference, Result, State};
 use crate::framing::{Guid, SchemaId};
 use crate::limits::{REFERENCES_MAX, check_name};
@@ -21,6 +25,8 @@ const VERSIONS_MAX: usize = 10_000;
 const IDS_SKIPPED_BY_RESTORE: i32 = 100_000;
 /// For all comparisons of one request. Parsing an earlier version takes one step for each byte.
 const COMPARISON_STEPS_MAX: usize = 8_000_000;
+/// The lists of references that are tried for a Protobuf schema that has none.
+const BORROWED_REFERENCES_MAX: usize = 4;
 
 /// The schema in a request.
 struct Candidate {
@@ -30,6 +36,8 @@ struct Candidate {
     normalizes: bool,
     /// Whether it was sent as a serialized Protobuf descriptor.
     is_descriptor: bool,
+    has_two_numberings: bool,
+    resolved_hashes: OnceCell<Option<[Guid; 2]>>,
     id: Option<i32>,
     version: Option<i32>,
 }
@@ -50,7 +58,32 @@ impl Candidate {
         [self.definition.schema_type, stored.schema_type] == [Format::Avro; 2]
             && self.definition.references.is_empty()
             && !stored.references.is_empty()
-            && *stored.inlined_hash.get_or_init(inlined) == Some(self.definition.canonical_hash)
+            && *stored.resolved_hash.get_or_init(inlined) == Some(self.definition.canonical_hash)
+    }
+
+    /// Protobuf serializers choose the subjects of their imports themselves, and omit those that are built in. Go's
+    /// also prints map fields before nested messages, which is harmless if the stored text has one numbering.
+    fn resolves_like(&self, state: &State, stored: &Definition) -> bool {
+        if [self.definition.schema_type, stored.schema_type] != [Format::Protobuf; 2]
+            || (stored.references == self.definition.references && !self.has_two_numberings)
+        {
+            return false;
+        }
+        let resolved = stored.resolved_hash.get_or_init(|| {
+            let parsed = state.parse_stored(stored).ok()?;
+            Some(resolved_hashes(&parsed)?[usize::from(!parsed.has_two_numberings())])
+        });
+        let own = self.resolved_hashes.get_or_init(|| resolved_hashes(&self.parsed));
+        own.zip(*resolved).is_some_and(|(own, resolved)| own.contains(&resolved))
+            && self.is_numbered_like(state, stored)
+    }
+
+    /// A registration that changes a reference is meant to be a new version, and one that omits a reference is not.
+    fn is_equivalent(&self, state: &State, stored: &Definition, is_lookup: bool) -> bool {
+        let is_kept = |it: &Reference| stored.references.contains(it);
+        self.is_inlined_form_of(state, stored)
+            || ((is_lookup || self.definition.references.iter().all(is_kept))
+                && self.resolves_like(state, stored))
     }
 
     fn has_hash_of(&self, stored: &Definition) -> bool {
@@ -75,12 +108,12 @@ impl Call<'_> {
         self.authorize(Action::Read, Some(subject))?;
         self.versions(subject, self.with_deleted())?;
         let candidate = self.candidate(subject)?;
-        if let Some(found) = self.registered(subject, &candidate, self.with_deleted()).next() {
+        if let Some(found) = self.registered(subject, &candidate, true).next() {
             return self.describe_version(subject, found);
         }
         let mut message = "Schema not found".to_owned();
         for (number, version) in self.state.versions_of(subject, self.with_deleted()).rev() {
-            let stored = self.state.definition(version.id)?;
+            let stored = self.state.definition(subject, version.id)?;
             if !candidate.has_hash_of(stored) || !candidate.stated.matches(&stored.contract) {
                 continue;
             }
@@ -102,7 +135,9 @@ impl Call<'_> {
         let candidate = self.candidate(subject)?;
         let against = match version {
             Some(text) if parse_version(text)?.is_some() => {
-                vec![self.version(subject, text, false)?]
+                let missing =
+                    |_| ApiError::new(VERSION_NOT_FOUND, format!("Version {text} not found."));
+                vec![self.version(subject, text, false).map_err(missing)?]
             }
             Some(_) => Vec::from_iter(self.state.versions_of(subject, false).next_back()),
             None => self.state.versions_of(subject, false).collect(),
@@ -128,6 +163,7 @@ impl Call<'_> {
         }
         let is_import = self.writable_mode(subject)? == Mode::Import;
         self.check_capacity(subject)?;
+        self.require_contexts(subject)?;
         if !candidate.definition.contract.is_empty() {
             self.require_level_2("A schema with metadata or a ruleSet")?;
         }
@@ -158,16 +194,16 @@ impl Call<'_> {
             }
             (false, None) => self.check_evolution(subject, &candidate)?,
         };
-        let stored = self.state.definition(id).ok();
+        let stored = self.state.definition(subject, id).ok();
         if stored.is_none() {
             self.records.push(
                 Key::LastId
                     .set(&LastId { id: id.max(self.last_id()), restores: self.context.restores }),
             );
-            self.records.push(Key::Schema(id).set(&candidate.definition));
+            self.records.push(Key::Schema(id).within(subject).set(&candidate.definition));
         }
         let version = Version { id, deleted: false };
-        self.records.push(Key::Version(subject.to_owned(), number).set(&version));
+        self.records.push(Key::Version(subject.to_owned(), number).within(subject).set(&version));
         Ok(with_version(
             self.describe(id, stored.unwrap_or(&candidate.definition))?,
             subject,
@@ -178,8 +214,9 @@ impl Call<'_> {
     /// Returns the id of an acceptable new version.
     fn check_evolution(&self, subject: &str, candidate: &Candidate) -> Result<i32> {
         self.check_new(subject, &candidate.parsed)?;
-        for Reference { subject, version, .. } in &candidate.definition.references {
-            if self.state.versions_of(subject, false).all(|it| it.0 != *version) {
+        for reference in &candidate.definition.references {
+            let (subject, version) = (reference.target(), reference.version);
+            if self.state.versions_of(subject, false).all(|it| it.0 != version) {
                 return Err(Error::new(format_args!(
                     "the referenced version {version} of subject '{subject}' is deleted"
                 ))
@@ -195,7 +232,7 @@ impl Call<'_> {
         }
         let known = self
             .state
-            .find(SchemaId::Guid(candidate.definition.canonical_hash))
+            .find(subject, SchemaId::Guid(candidate.definition.canonical_hash))
             .find(|(_, it)| candidate.is(self.state, it));
         known
             .map(|it| it.0)
@@ -218,10 +255,10 @@ impl Call<'_> {
         id: i32,
         number: i32,
     ) -> Result<i32> {
-        // All subjects share the ids.
+        // All subjects of a context share the ids.
         self.authorize(Action::Configure, None)?;
         for taken in [SchemaId::Number(id), SchemaId::Guid(candidate.definition.guid)] {
-            if self.state.find(taken).any(|(_, it)| !candidate.is(self.state, it)) {
+            if self.state.find(subject, taken).any(|(_, it)| !candidate.is(self.state, it)) {
                 return Err(ApiError::not_permitted(format!(
                     "The id {taken} belongs to another schema"
                 )));
@@ -241,22 +278,25 @@ impl Call<'_> {
         id.saturating_add(missed.saturating_mul(IDS_SKIPPED_BY_RESTORE))
     }
 
-    /// The versions that equal the candidate, and then those that it is the inlined form of, each newest first.
+    /// The versions that equal the candidate, and then those that are equivalent to it, each newest first.
     fn registered(
         &self,
         subject: &str,
         candidate: &Candidate,
-        with_deleted: bool,
+        is_lookup: bool,
     ) -> impl Iterator<Item = (i32, Version)> {
-        [Candidate::has_schema_of, Candidate::is_inlined_form_of].into_iter().flat_map(
-            move |matches| {
-                self.state.versions_of(subject, with_deleted).rev().filter(move |(_, it)| {
-                    self.state.definition(it.id).is_ok_and(|it| {
-                        matches(candidate, self.state, it) && candidate.stated.matches(&it.contract)
-                    })
+        [true, false].into_iter().flat_map(move |is_exact| {
+            let all = self.state.versions_of(subject, is_lookup && self.with_deleted());
+            all.rev().filter(move |(_, it)| {
+                self.state.definition(subject, it.id).is_ok_and(|it| {
+                    let matches = match is_exact {
+                        true => candidate.has_schema_of(self.state, it),
+                        false => candidate.is_equivalent(self.state, it, is_lookup),
+                    };
+                    matches && candidate.stated.matches(&it.contract)
                 })
-            },
-        )
+            })
+        })
     }
 
     fn incompatibility(
@@ -277,7 +317,7 @@ impl Call<'_> {
             };
         let budget = &mut Budget::new(COMPARISON_STEPS_MAX);
         for (number, version) in earlier.iter().rev().take(count) {
-            let old = self.state.parse_stored(self.state.definition(version.id)?)?;
+            let old = self.state.parse_stored(self.state.definition(subject, version.id)?)?;
             budget.spend(old.source_bytes()).map_err(|_| {
                 ApiError::new(
                     INVALID_SCHEMA,
@@ -312,10 +352,10 @@ impl Call<'_> {
         let id = body.take("id", INVALID_SCHEMA)?.filter(|id| *id > 0);
         let version = body.take("version", INVALID_VERSION)?.filter(|version| *version > 0);
         let guid = body.take("guid", INVALID_SCHEMA)?.filter(|_| id.is_some());
-        let mut references = self.references(&mut body)?;
+        let mut references = self.references(subject, &mut body)?;
         // An imported version is complete, and inherits nothing.
         let latest = self.state.versions_of(subject, false).next_back().filter(|_| id.is_none());
-        let latest = latest.map(|(_, it)| self.state.definition(it.id)).transpose()?;
+        let latest = latest.map(|(_, it)| self.state.definition(subject, it.id)).transpose()?;
         if let Some(latest) = latest.filter(|_| text.is_empty() && !stated.is_empty()) {
             (format, text) = (latest.schema_type, latest.schema.clone());
             references.clone_from(&latest.references);
@@ -323,15 +363,23 @@ impl Call<'_> {
         let contract = stated.over(latest.map(|it| &it.contract));
         let normalizes = self.target.flag("normalize")
             || (id.is_none() && self.state.settings(subject).normalize == Some(true));
-        let mut parsed = self.state.parse(format, &text, &references)?;
+        let mut parsed = match self.state.parse(format, &text, &references) {
+            Err(error) if format == Format::Protobuf && references.is_empty() => {
+                let (parsed, borrowed) = self.borrow_references(subject, &text).ok_or(error)?;
+                references = borrowed;
+                parsed
+            }
+            result => result?,
+        };
         if normalizes && format == Format::Json && parsed.text != parsed.normalized {
             parsed = self.state.parse(format, &parsed.normalized, &references)?;
         }
         let mut sorted = references.clone();
         sorted.sort();
         let canonical_hash = hash(format, &parsed.canonical, &references);
+        let has_two_numberings = parsed.has_two_numberings();
         // Schemas with one canonical hash can differ in these, and then need different GUIDs.
-        let own_guid = match parsed.has_two_numberings() || !contract.is_empty() {
+        let own_guid = match has_two_numberings || !contract.is_empty() {
             true => {
                 let identity = json!([parsed.canonical, parsed.shifted_messages(), contract]);
                 hash(format, &identity.to_string(), &references)
@@ -347,13 +395,43 @@ impl Call<'_> {
             normalized_hash: hash(format, &parsed.normalized, &sorted),
             contract,
             validator: Mutex::default(),
-            inlined_hash: OnceLock::new(),
+            resolved_hash: OnceLock::new(),
         };
         let is_descriptor = format == Format::Protobuf && protobuf::is_descriptor(&text);
-        Ok(Candidate { definition, parsed, stated, normalizes, is_descriptor, id, version })
+        Ok(Candidate {
+            definition,
+            parsed,
+            stated,
+            normalizes,
+            is_descriptor,
+            has_two_numberings,
+            resolved_hashes: OnceCell::new(),
+            id,
+            version,
+        })
     }
 
-    fn references(&mut self, body: &mut Body) -> Result<Vec<Reference>> {
+    /// A Protobuf text without references is that of a registered version if it equals it with that version's references.
+    fn borrow_references(&self, subject: &str, text: &str) -> Option<(Schema, Vec<Reference>)> {
+        let versions = self.state.versions_of(subject, false).rev();
+        let stored: Vec<_> =
+            versions.filter_map(|(_, it)| self.state.definition(subject, it.id).ok()).collect();
+        let mut lists: Vec<_> = stored.iter().map(|it| &it.references).collect();
+        lists.dedup();
+        lists.into_iter().take(BORROWED_REFERENCES_MAX).find_map(|references| {
+            let is_readable = references.iter().all(|it| self.may_read(it.target()));
+            let parsed =
+                is_readable.then(|| self.state.parse(Format::Protobuf, text, references))?.ok()?;
+            let wanted = hash(Format::Protobuf, &parsed.canonical, references);
+            stored
+                .iter()
+                .any(|it| it.canonical_hash == wanted)
+                .then(|| (parsed, references.clone()))
+        })
+    }
+
+    /// A reference is relative to the context of `parent`, and is stored with its context.
+    fn references(&mut self, parent: &str, body: &mut Body) -> Result<Vec<Reference>> {
         let mut references: Vec<Reference> =
             body.take("references", INVALID_SCHEMA)?.unwrap_or_default();
         if references.len() > REFERENCES_MAX {
@@ -361,7 +439,7 @@ impl Call<'_> {
         }
         for Reference { name, subject, version } in &mut references {
             check_name(name.len())?;
-            *subject = subject.trim_start_matches(DEFAULT_CONTEXT).to_owned();
+            *subject = qualify(context_of(parent), subject);
             self.authorize(Action::Read, Some(subject))?;
             if *version == -1 {
                 let latest = self.state.versions_of(subject, false).next_back();
@@ -373,9 +451,16 @@ impl Call<'_> {
                     })?
                     .0;
             }
+            if context_of(subject).is_empty() && !context_of(parent).is_empty() {
+                subject.insert_str(0, DEFAULT_CONTEXT);
+            }
         }
         Ok(references)
     }
+}
+
+fn resolved_hashes(schema: &Schema) -> Option<[Guid; 2]> {
+    Some(schema.resolved_forms()?.map(|it| hash(Format::Protobuf, &it, &[])))
 }
 
 fn hash(format: Format, text: &str, references: &[Reference]) -> Guid {

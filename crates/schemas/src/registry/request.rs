@@ -4,14 +4,11 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::error::{BAD_REQUEST, INVALID_SUBJECT};
+use super::error::BAD_REQUEST;
+use super::subject::{parse_context, qualify};
 use super::{ApiError, Result};
 use crate::Error;
 use crate::limits::parse_json;
-
-const SUBJECT_BYTES_MAX: usize = 512;
-/// May precede a subject. It is the only context.
-pub(super) const DEFAULT_CONTEXT: &str = ":.:";
 
 /// A request of the REST API.
 #[derive(Clone, Debug)]
@@ -45,7 +42,10 @@ pub struct Response {
 }
 
 pub(super) struct Target {
+    /// Without `/contexts/NAME`. A subject in it is qualified.
     pub(super) path: Vec<String>,
+    /// The context that the path started with.
+    pub(super) context: String,
     query: Vec<(String, String)>,
 }
 
@@ -55,16 +55,24 @@ impl Target {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let mut path: Vec<String> =
             path.trim_matches('/').split_terminator('/').map(decode).collect();
-        if matches!(&path[..], [first, context, _, ..] if first == "contexts" && (context == "." || context == DEFAULT_CONTEXT))
-        {
+        let mut context = String::new();
+        if matches!(&path[..], [first, _, _, ..] if first == "contexts") {
+            context = parse_context(&path[1]);
             path.drain(..2);
         }
-        for part in &mut path {
-            *part = part.trim_start_matches(DEFAULT_CONTEXT).to_owned();
+        let qualified = |subject: &mut String| *subject = qualify(&context, subject);
+        match &mut path[..] {
+            [first, _, subject, ..] if first == "compatibility" => qualified(subject),
+            [first, subject, ..] if matches!(first.as_str(), "subjects" | "config" | "mode") => {
+                qualified(subject);
+            }
+            [first] if matches!(first.as_str(), "config" | "mode") => path.push(context.clone()),
+            _ => {}
         }
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         Self {
             path,
+            context,
             query: pairs
                 .map(|(key, value)| (decode(key), decode(&value.replace('+', " "))))
                 .collect(),
@@ -125,6 +133,10 @@ impl Body {
         self.take(name, code)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Refuses members that ask for a feature that the registry lacks.
     pub(super) fn refuse(&self, is_unsupported: impl Fn(&str) -> bool, code: u32) -> Result<()> {
         match self.0.iter().find(|(name, value)| is_unsupported(name) && !is_empty(value)) {
@@ -142,17 +154,4 @@ fn is_empty(value: &Value) -> bool {
         Value::Array(items) => items.is_empty(),
         other => other.is_null() || other == "" || *other == false,
     }
-}
-
-pub(super) fn check_subject(subject: &str) -> Result<()> {
-    let reason = if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX {
-        format!("it must have 1 to {SUBJECT_BYTES_MAX} bytes")
-    } else if subject.contains(|it: char| it.is_control() || it == char::REPLACEMENT_CHARACTER) {
-        "it must be UTF-8 without control characters".to_owned()
-    } else if subject.starts_with(":.") {
-        "schema contexts are not supported".to_owned()
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::new(INVALID_SUBJECT, format!("Invalid subject: {reason}")))
 }

@@ -9,6 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::contract::Contract;
+use super::subject::{context_of, without_default_context};
 use crate::error::{bail, ensure};
 use crate::framing::{Guid, SchemaId};
 use crate::limits::REFERENCES_MAX;
@@ -16,6 +17,8 @@ use crate::{Dependency, Error, Format, Result, Schema, Validator, avro};
 
 /// Charged for each entry, in addition to its text.
 const ENTRY_BYTES: usize = 384;
+/// Charged for each named context, whose maps allocate whole nodes.
+const CONTEXT_BYTES: usize = 4096;
 
 /// A schema's use of another one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,6 +29,13 @@ pub struct Reference {
     pub subject: String,
     /// Its version. In a request, -1 means the latest.
     pub version: i32,
+}
+
+impl Reference {
+    /// The stored name of its subject. A reference from a named context to the default one keeps its prefix.
+    pub(super) fn target(&self) -> &str {
+        without_default_context(&self.subject)
+    }
 }
 
 /// A schema with an id.
@@ -43,9 +53,9 @@ pub(super) struct Definition {
     /// Kept alive by the [`super::ValidatorCache`].
     #[serde(skip)]
     pub(super) validator: Mutex<Weak<Validator>>,
-    /// The canonical hash of an Avro schema with its references inlined, once a lookup has needed it.
+    /// A hash of the schema with its references resolved, once a lookup has needed it.
     #[serde(skip)]
-    pub(super) inlined_hash: OnceLock<Option<Guid>>,
+    pub(super) resolved_hash: OnceLock<Option<Guid>>,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -98,9 +108,11 @@ pub(super) struct LastId {
 pub(super) enum Key {
     Schema(i32),
     Version(String, i32),
-    /// The empty subject stands for the whole registry.
+    /// Of a subject or a context. The empty one stands for the whole registry.
     Settings(String),
     LastId,
+    /// A key in a named context. Brokers that know no contexts do not take it for one in the default context.
+    InContext(String, Box<Key>),
 }
 
 /// A record of the registry's log.
@@ -113,6 +125,14 @@ pub struct Record {
 }
 
 impl Key {
+    /// The key in the context of `subject`.
+    pub(super) fn within(self, subject: &str) -> Self {
+        match context_of(subject) {
+            "" => self,
+            context => Self::InContext(context.to_owned(), Box::new(self)),
+        }
+    }
+
     pub(super) fn set(&self, value: &impl Serialize) -> Record {
         Record { value: Some(serde_json::to_vec(value).expect("it has no maps")), ..self.remove() }
     }
@@ -125,15 +145,23 @@ impl Key {
 /// Everything in the registry. Clones share their contents.
 #[derive(Clone, Default)]
 pub struct State {
-    pub(super) schemas: OrdMap<i32, Arc<Definition>>,
     pub(super) versions: OrdMap<(Arc<str>, i32), Version>,
+    /// New ids are unique in the whole registry. Only an import can repeat one in another context.
     pub(super) last_id: LastId,
     settings: OrdMap<String, Settings>,
+    /// By context.
+    ids: OrdMap<String, Ids>,
+    bytes: usize,
+}
+
+/// The schema ids of one context.
+#[derive(Clone, Default)]
+struct Ids {
+    schemas: OrdMap<i32, Arc<Definition>>,
     /// Whether each version is deleted, by id, subject and version.
     uses: OrdMap<(i32, Arc<str>, i32), bool>,
     /// Ids by their GUID and by their canonical hash.
     hashes: OrdSet<(Guid, i32)>,
-    bytes: usize,
 }
 
 impl State {
@@ -142,33 +170,51 @@ impl State {
     /// # Errors
     /// When it is malformed, or of a kind that this build does not know.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result {
-        self.replace(key, value.unwrap_or(b"null")).map_err(Error::new)
+        let (context, key) = match serde_json::from_slice(key).map_err(Error::new)? {
+            Key::InContext(context, key) => (context, *key),
+            key => (String::new(), key),
+        };
+        let mut ids = self.take_ids(&context);
+        let result = self.replace(&mut ids, key, value.unwrap_or(b"null"));
+        if !ids.schemas.is_empty() || !ids.uses.is_empty() {
+            self.bytes += context_bytes(&context);
+            self.ids.insert(context, ids);
+        }
+        result.map_err(Error::new)
     }
 
-    fn replace(&mut self, key: &[u8], value: &[u8]) -> serde_json::Result<()> {
-        match serde_json::from_slice(key)? {
+    fn take_ids(&mut self, context: &str) -> Ids {
+        self.ids
+            .remove(context)
+            .inspect(|_| self.bytes -= context_bytes(context))
+            .unwrap_or_default()
+    }
+
+    fn replace(&mut self, ids: &mut Ids, key: Key, value: &[u8]) -> serde_json::Result<()> {
+        match key {
+            Key::InContext(..) => return Err(serde::de::Error::custom("contexts are nested")),
             Key::LastId => self.last_id = serde_json::from_slice(value)?,
             Key::Schema(id) => {
-                if let Some(old) = self.schemas.remove(&id) {
+                if let Some(old) = ids.schemas.remove(&id) {
                     self.bytes -= old.bytes();
-                    self.hashes.remove(&(old.guid, id));
-                    self.hashes.remove(&(old.canonical_hash, id));
+                    ids.hashes.remove(&(old.guid, id));
+                    ids.hashes.remove(&(old.canonical_hash, id));
                 }
                 if let Some(new) = serde_json::from_slice::<Option<Definition>>(value)? {
                     self.bytes += new.bytes();
-                    self.hashes.extend([(new.guid, id), (new.canonical_hash, id)]);
-                    self.schemas.insert(id, Arc::new(new));
+                    ids.hashes.extend([(new.guid, id), (new.canonical_hash, id)]);
+                    ids.schemas.insert(id, Arc::new(new));
                 }
             }
             Key::Version(subject, number) => {
                 let subject = Arc::<str>::from(subject);
                 if let Some(old) = self.versions.remove(&(subject.clone(), number)) {
                     self.bytes -= ENTRY_BYTES + subject.len();
-                    self.uses.remove(&(old.id, subject.clone(), number));
+                    ids.uses.remove(&(old.id, subject.clone(), number));
                 }
                 if let Some(new) = serde_json::from_slice::<Option<Version>>(value)? {
                     self.bytes += ENTRY_BYTES + subject.len();
-                    self.uses.insert((new.id, subject.clone(), number), new.deleted);
+                    ids.uses.insert((new.id, subject.clone(), number), new.deleted);
                     self.versions.insert((subject, number), new);
                 }
             }
@@ -192,14 +238,25 @@ impl State {
 
     /// The part of [`Self::bytes`] that a subject's versions would need on their own.
     pub(super) fn bytes_of(&self, subject: &str) -> usize {
-        let schemas =
-            self.versions_of(subject, true).filter_map(|(_, it)| self.schemas.get(&it.id));
+        let schemas = self
+            .versions_of(subject, true)
+            .filter_map(|(_, it)| self.definition(subject, it.id).ok());
         schemas.map(|it| it.bytes() + ENTRY_BYTES + subject.len()).sum()
     }
 
     /// The number of schema ids.
     pub fn schema_count(&self) -> usize {
-        self.schemas.len()
+        self.ids.values().map(|it| it.schemas.len()).sum()
+    }
+
+    /// The contexts that have schemas, starting with the default one.
+    pub(super) fn contexts(&self) -> impl Iterator<Item = &str> {
+        self.ids.keys().map(String::as_str)
+    }
+
+    /// The subjects and contexts that have settings.
+    pub(super) fn configured(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().map(String::as_str)
     }
 
     /// The versions of a subject in ascending order.
@@ -214,58 +271,80 @@ impl State {
             .filter(move |(_, it)| with_deleted || !it.deleted)
     }
 
-    /// The subjects and versions that have an id.
-    pub(super) fn uses_of(&self, id: i32, with_deleted: bool) -> impl Iterator<Item = (&str, i32)> {
-        let all = self
-            .uses
-            .range((id, Arc::<str>::default(), 0)..)
-            .take_while(move |(key, _)| key.0 == id);
-        all.filter(move |(_, deleted)| with_deleted || !**deleted)
+    /// The subjects and versions that have an id. Here and below, `scope` is a context or any subject in it.
+    pub(super) fn uses_of(
+        &self,
+        scope: &str,
+        id: i32,
+        with_deleted: bool,
+    ) -> impl Iterator<Item = (&str, i32)> + use<'_> {
+        let ids = self.ids.get(context_of(scope)).into_iter();
+        let all = ids.flat_map(move |it| it.uses.range((id, Arc::<str>::default(), 0)..));
+        all.take_while(move |(key, _)| key.0 == id)
+            .filter(move |(_, deleted)| with_deleted || !**deleted)
             .map(|((_, subject, number), _)| (&**subject, *number))
     }
 
     /// The matching schemas. An import can give the same schema several ids.
-    pub(super) fn find(&self, id: SchemaId) -> impl Iterator<Item = (i32, &Definition)> {
+    pub(super) fn find(
+        &self,
+        scope: &str,
+        id: SchemaId,
+    ) -> impl Iterator<Item = (i32, &Definition)> + use<'_> {
+        let ids = self.ids.get(context_of(scope));
         let (number, hashed) = match id {
             SchemaId::Number(id) => (Some(id), None),
-            SchemaId::Guid(guid) => (None, Some(self.hashes.range((guid, 0)..=(guid, i32::MAX)))),
+            SchemaId::Guid(guid) => {
+                (None, ids.map(|it| it.hashes.range((guid, 0)..=(guid, i32::MAX))))
+            }
         };
-        let ids = hashed.into_iter().flatten().map(|(_, id)| *id).chain(number);
-        ids.filter_map(|id| Some((id, &**self.schemas.get(&id)?)))
+        let all = hashed.into_iter().flatten().map(|(_, id)| *id).chain(number);
+        all.filter_map(move |id| Some((id, &**ids?.schemas.get(&id)?)))
     }
 
-    pub(super) fn definition(&self, id: i32) -> Result<&Definition> {
-        let Some(definition) = self.schemas.get(&id) else { bail!("schema {id} is missing") };
+    pub(super) fn definition(&self, scope: &str, id: i32) -> Result<&Definition> {
+        let found = self.ids.get(context_of(scope)).and_then(|it| it.schemas.get(&id));
+        let Some(definition) = found else { bail!("schema {id} is missing") };
         Ok(definition)
     }
 
-    /// The version and the referring id of each reference to a subject.
+    /// For each reference to a subject: the version, and the context and id of the schema that refers to it.
     pub(super) fn referrers(
         &self,
         subject: &str,
         with_deleted: bool,
-    ) -> impl Iterator<Item = (i32, i32)> {
-        let all =
-            self.schemas.iter().flat_map(|(id, it)| it.references.iter().map(move |it| (it, *id)));
-        let matching = all.filter(move |(it, id)| {
-            it.subject == subject && self.uses_of(*id, with_deleted).next().is_some()
-        });
-        matching.map(|(it, id)| (it.version, id))
+    ) -> impl Iterator<Item = (i32, &str, i32)> {
+        self.ids.iter().flat_map(move |(context, ids)| {
+            let all = ids.schemas.iter();
+            let all = all.flat_map(|(id, it)| it.references.iter().map(move |it| (it, *id)));
+            let matching = all.filter(move |(it, id)| {
+                it.target() == subject && self.uses_of(context, *id, with_deleted).next().is_some()
+            });
+            matching.map(move |(it, id)| (it.version, context.as_str(), id))
+        })
+    }
+
+    fn referenced(&self, reference: &Reference) -> Result<&Definition> {
+        let (subject, version) = (reference.target(), reference.version);
+        let Some(found) = self.versions.get(&(subject.into(), version)) else {
+            bail!("the referenced version {version} of subject '{subject}' does not exist");
+        };
+        self.definition(subject, found.id)
     }
 
     pub(super) fn own_settings(&self, subject: &str) -> Settings {
         self.settings.get(subject).copied().unwrap_or_default()
     }
 
-    /// A subject's settings, with those of the registry as defaults.
+    /// A subject's settings, with those of its context and then of the registry as defaults.
     pub(super) fn settings(&self, subject: &str) -> Settings {
-        let (own, global) = (self.own_settings(subject), self.own_settings(""));
-        Settings {
-            compatibility: own.compatibility.or(global.compatibility),
-            normalize: own.normalize.or(global.normalize),
-            validates: own.validates.or(global.validates),
-            mode: own.mode.filter(|_| global.mode != Some(Mode::ReadonlyOverride)).or(global.mode),
-        }
+        let levels = [subject, context_of(subject), ""].map(|it| self.own_settings(it));
+        levels.into_iter().fold(Settings::default(), |own, outer| Settings {
+            compatibility: own.compatibility.or(outer.compatibility),
+            normalize: own.normalize.or(outer.normalize),
+            validates: own.validates.or(outer.validates),
+            mode: own.mode.filter(|_| outer.mode != Some(Mode::ReadonlyOverride)).or(outer.mode),
+        })
     }
 
     pub(super) fn parse_stored(&self, definition: &Definition) -> Result<Schema> {
@@ -297,10 +376,8 @@ impl State {
     ) -> BTreeSet<&'a Reference> {
         let (mut all, mut pending) = (BTreeSet::new(), Vec::from_iter(&definition.references));
         while let Some(reference) = pending.pop() {
-            let version =
-                self.versions.get(&(reference.subject.as_str().into(), reference.version));
             if all.insert(reference)
-                && let Some(referenced) = version.and_then(|it| self.schemas.get(&it.id))
+                && let Ok(referenced) = self.referenced(reference)
             {
                 pending.extend(&referenced.references);
             }
@@ -316,11 +393,8 @@ impl State {
         seen: &mut Vec<&'a str>,
         out: &mut Vec<Dependency<'a>>,
     ) -> Result {
-        for Reference { name, subject, version } in references {
-            let Some(found) = self.versions.get(&(subject.as_str().into(), *version)) else {
-                bail!("the referenced version {version} of subject '{subject}' does not exist");
-            };
-            let definition = self.definition(found.id)?;
+        for reference @ Reference { name, subject, .. } in references {
+            let definition = self.referenced(reference)?;
             ensure!(
                 definition.schema_type == format,
                 "the referenced subject '{subject}' has another format"
@@ -334,6 +408,10 @@ impl State {
         }
         Ok(())
     }
+}
+
+fn context_bytes(context: &str) -> usize {
+    if context.is_empty() { 0 } else { CONTEXT_BYTES }
 }
 
 impl Definition {

@@ -1,6 +1,6 @@
 //! Compatibility verdicts in both directions. `cargo xtask schemas` checks the tables against their sources.
 
-use schemas::Format;
+use schemas::{Format, Schema};
 
 use crate::{parse, proto, record};
 
@@ -32,6 +32,21 @@ fn avro() {
 #[test]
 fn protobuf() {
     check(Format::Protobuf, include_str!("protobuf.txt"), proto);
+}
+
+#[test]
+fn an_imported_protobuf_message_may_move() {
+    let imported = |package: &str, fields: &str| {
+        let text = proto(&format!(r#"import "c.proto"; message M {{ {package}.C c = 1; }}"#));
+        let file = proto(&format!("package {package}; message C {{ {fields} }}"));
+        Schema::parse(Format::Protobuf, &text, &[("c.proto", &file)]).expect("it is valid")
+    };
+    let old = imported("a", "int32 n = 1;");
+    let own = parse(Format::Protobuf, &proto("message M { C c = 1; } message C { int64 n = 1; }"));
+    assert_eq!(own.can_read(&old), Ok(()));
+    assert!(old.can_read(&own).is_err());
+    assert_eq!(imported("b", "int32 n = 1;").can_read(&old), Ok(()));
+    assert!(imported("b", "string n = 1;").can_read(&old).is_err());
 }
 
 #[test]

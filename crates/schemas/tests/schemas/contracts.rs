@@ -73,7 +73,7 @@ fn the_default_context_can_be_named() {
     let guid = it.ask("POST /subjects/:.:s/versions", &json!({"schema": "\"int\""}))["guid"].take();
     it.expect("GET /contexts/./subjects/s/versions/1", NONE, 1);
     it.expect("GET /subjects?subjectPrefix=:.:s", NONE, ["s"]);
-    it.expect("GET /subjects/:.other:s/versions", NONE, 42208);
+    it.expect("GET /subjects/:.other:s/versions", NONE, 40401);
     let line = format!("GET /schemas/guids/{}/ids", guid.as_str().expect("it has one"));
     it.expect(&line, NONE, json!([{"context": ".", "id": 1}]));
 }

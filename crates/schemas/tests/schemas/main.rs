@@ -1,9 +1,11 @@
 //! Tests of the crate's public interface.
 
 mod compatibility;
+mod contexts;
 mod contracts;
 mod dialects;
 mod limits;
+mod patterns;
 mod payloads;
 mod registry;
 

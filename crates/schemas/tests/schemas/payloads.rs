@@ -227,3 +227,19 @@ fn avro_unions_keep_their_branch_and_value() {
         assert_eq!(round_trip(&parse(Avro, schema), None, input), expected, "{schema}");
     }
 }
+
+#[test]
+fn a_nested_message_after_a_map_is_not_decoded_as_its_neighbour() {
+    let text = "message M { map<string, int32> m = 1; message A { int32 a = 1; } message B { int32 b = 2; } }";
+    let schema = parse(Protobuf, &proto(text));
+    // The position 0, 1 is B in the text, and A in the descriptor.
+    let decode = |fields: &[u8]| {
+        let data = [&[0, 0, 0, 0, 1, 4, 0, 2], fields].concat();
+        let (_, payload) = split(&data, None).expect("it has a prefix");
+        schema.decode(payload).unwrap_or_else(|it| it.to_string())
+    };
+    assert_eq!(decode(&[0x08, 7]), r#"{"a":7}"#);
+    assert_eq!(decode(&[0x10, 7]), r#"{"b":7}"#);
+    assert_contains(&decode(&[]), "it is M.B if a Java producer wrote it, and M.A otherwise");
+    assert_eq!(["M", "M.A"].map(|it| schema.has_two_positions(it)), [false, true]);
+}

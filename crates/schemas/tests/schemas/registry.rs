@@ -11,7 +11,7 @@ use crate::{assert_contains, proto, record};
 pub(crate) struct Registry {
     /// The log after compaction.
     log: BTreeMap<Vec<u8>, Vec<u8>>,
-    state: State,
+    pub(crate) state: State,
     restores: u64,
     pub(crate) is_before_finalization: bool,
 }
@@ -26,6 +26,7 @@ impl Registry {
             bytes_max: 20_000,
             restores: self.restores,
             feature_level: if self.is_before_finalization { 1 } else { 2 },
+            cluster_id: "cluster",
         };
         let decision = decide(&self.state, &context, &request);
         for record in decision.records {
@@ -39,6 +40,9 @@ impl Registry {
             .rev()
             .for_each(|(key, value)| replayed.apply(key, Some(value)).expect("it is valid"));
         assert_eq!(replayed.bytes(), self.state.bytes());
+        if decision.response.status == 204 {
+            return Value::Null;
+        }
         serde_json::from_str(&decision.response.body).expect("it is JSON")
     }
 
@@ -54,10 +58,10 @@ impl Registry {
     }
 }
 
-const NONE: &Value = &Value::Null;
+pub(crate) const NONE: &Value = &Value::Null;
 pub(crate) const REGISTER: &str = "POST /subjects/s/versions";
 
-fn avro(fields: &str) -> Value {
+pub(crate) fn avro(fields: &str) -> Value {
     json!({"schema": record(fields)})
 }
 
@@ -239,6 +243,67 @@ fn bad_requests_get_their_codes() {
 }
 
 #[test]
+fn less_common_parameters_have_their_effect() {
+    let mut it = Registry::default();
+    let reference = json!([{"name": "R", "subject": "s", "version": 1}]);
+    it.expect(REGISTER, &avro(""), 1);
+    it.expect("POST /subjects/t/versions", &avro(""), 1);
+    it.expect(
+        "POST /subjects/u/versions",
+        &json!({"schema": r#"["R"]"#, "references": reference}),
+        2,
+    );
+    it.expect("DELETE /subjects/u", NONE, [1]);
+    it.expect("GET /subjects/u/versions?deleted=true&deletedAsNegative=true", NONE, [-1]);
+    it.expect("GET /subjects/s/versions/1/referencedby", NONE, json!([]));
+    it.expect("GET /subjects/s/versions/1/referencedby?deleted=true", NONE, [2]);
+    it.expect("POST /compatibility/subjects/x/versions/1", &avro(""), 40402);
+    let found = it.ask("GET /schemas/ids/1?subject=t", NONE);
+    assert_eq!(
+        json!([found["subject"], found["version"], found["deleted"]]),
+        json!(["t", 1, false])
+    );
+    assert_eq!(
+        it.ask("GET /v1/metadata/id", NONE)["scope"]["clusters"]["kafka-cluster"],
+        "cluster"
+    );
+
+    for (line, body) in
+        [("PUT /mode/s", json!({"mode": null})), ("DELETE /mode?recursive=true", json!({}))]
+    {
+        it.ask("PUT /mode/s", &json!({"mode": "READONLY"}));
+        it.expect("PUT /mode/s", &json!({"mod": "READWRITE"}), 42204);
+        it.ask(line, &body);
+        it.expect("GET /mode/s", NONE, 40409);
+    }
+}
+
+#[test]
+fn a_protobuf_schema_is_found_whichever_subjects_its_imports_have() {
+    let mut it = Registry::default();
+    let schema = |text: &str, subject: &str, version: i32| {
+        let reference = json!({"name": "c.proto", "subject": subject, "version": version});
+        let references = Vec::from_iter((version > 0).then_some(reference));
+        json!({"schemaType": "PROTOBUF", "schema": proto(text), "references": references})
+    };
+    for (subject, text) in [
+        ("customer", "message C { int32 a = 1; }"),
+        ("c.proto", "message C { int32 a = 1; } message Unused {}"),
+        ("c.proto", "message C { int32 a = 1; int32 b = 2; } message Unused {}"),
+    ] {
+        it.ask(&format!("POST /subjects/{subject}/versions"), &schema(text, "", 0));
+    }
+    let order = r#"import "c.proto"; message Order { C c = 1; }"#;
+    it.expect(REGISTER, &schema(order, "customer", 1), 4);
+    it.expect("POST /subjects/s", &schema(order, "c.proto", 1), 4);
+    it.expect("POST /subjects/s", &schema(order, "c.proto", 2), 40403);
+    it.expect("POST /subjects/s", &schema(order, "", 0), 4);
+    it.expect(REGISTER, &schema(order, "", 0), 4);
+    it.expect(REGISTER, &schema(&order.replace("= 1", "= 2"), "", 0), 42201);
+    it.expect(REGISTER, &schema(order, "c.proto", 1), 5);
+}
+
+#[test]
 fn one_subject_cannot_fill_the_registry() {
     let mut it = Registry::default();
     it.ask("PUT /config", &json!({"compatibility": "NONE"}));
@@ -262,10 +327,29 @@ fn texts_that_number_nested_messages_differently_have_different_ids() {
         it.expect(line, &descriptor, 40403);
     }
     let second = it.ask(REGISTER, &descriptor);
-    assert_contains(second["schema"].as_str().expect("it is registered"), "map_entry");
+    // Go's parser refuses a declared entry.
+    let text = second["schema"].as_str().expect("it is registered");
+    assert!(text.contains("message AEntry_map_entry {}") && !text.contains("option"), "{text}");
+    it.expect("POST /subjects/s", &json!({"schemaType": "PROTOBUF", "schema": text}), 2);
+    assert_eq!(it.ask("GET /schemas/ids/2?format=serialized", NONE)["schema"], first["schema"]);
     assert_ne!(first["guid"], second["guid"]);
     for (schema, id) in [(&file, 1), (&class, 2), (&descriptor, 2)] {
         it.expect("POST /subjects/s", schema, id);
         it.expect("POST /subjects/other/versions", schema, id);
     }
+}
+
+#[test]
+fn the_text_of_gos_serializer_finds_a_file_with_its_nested_messages_first() {
+    let (map, nested) = ("map<string, int32> a = 1;", "message Line {}");
+    let [file, printed] = [[nested, map], [map, nested]].map(|[first, second]| {
+        json!({"schemaType": "PROTOBUF", "schema": proto(&format!("message M {{ {first} {second} }}"))})
+    });
+    let mut it = Registry::default();
+    it.expect(REGISTER, &file, 1);
+    it.expect("POST /subjects/s", &printed, 1);
+    it.expect(REGISTER, &printed, 1);
+    // Consumers that compile the printed text would give `Line` another position than the file's producers.
+    it.expect("POST /subjects/t/versions", &printed, 2);
+    it.expect("POST /subjects/t", &file, 40403);
 }

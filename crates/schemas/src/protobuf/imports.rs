@@ -1,0 +1,33 @@
+//! Describes the imported types that a schema uses, without what has no effect on a record.
+
+use std::collections::BTreeMap;
+
+use prost_reflect::{FileDescriptor, Kind};
+
+use super::print::type_name;
+
+/// Equal for two schemas with the same text if their imports give a record the same meaning.
+pub(crate) fn describe_imports(file: &FileDescriptor) -> String {
+    let own = file.parent_pool().all_messages().filter(|it| it.parent_file() == *file);
+    let (mut pending, mut described) = (Vec::from_iter(own.map(Kind::Message)), BTreeMap::new());
+    while let Some(kind) = pending.pop() {
+        described.entry(type_name(&kind)).or_insert_with(|| match &kind {
+            Kind::Message(message) => {
+                pending.extend(message.fields().map(|it| it.kind()));
+                let fields = message.fields().map(|it| {
+                    let oneof = it.containing_oneof().map(|it| it.name().to_owned());
+                    let layout = (it.cardinality(), it.is_group(), it.is_map(), oneof);
+                    let default = it.field_descriptor_proto().default_value();
+                    let (number, name, kind) = (it.number(), it.name(), type_name(&it.kind()));
+                    format!("{number} {name} {kind} {layout:?} {default:?};")
+                });
+                fields.collect()
+            }
+            Kind::Enum(symbols) => {
+                symbols.values().map(|it| format!("{} {};", it.number(), it.name())).collect()
+            }
+            _ => String::new(),
+        });
+    }
+    format!("{described:?}")
+}
