@@ -1,4 +1,5 @@
-// Command schemas runs Confluent's Go serializers: URL FORMAT write JSON, or URL FORMAT read HEX...
+// Command schemas runs Confluent's Go serializers: URL FORMAT write JSON, URL FORMAT read HEX..., or
+// URL FORMAT rewrite with the arguments of [rewrite].
 //
 // The topic has the name of the format. Protobuf registers its own schemas; the others use the latest version.
 package main
@@ -90,6 +91,10 @@ func read(client schemaregistry.Client, format string, data []byte) ([]byte, err
 
 func main() {
 	client, format := must(schemaregistry.NewClient(schemaregistry.NewConfig(os.Args[1]))), os.Args[2]
+	if os.Args[3] == "rewrite" {
+		rewrite(client, format, os.Args[4:])
+		return
+	}
 	for _, argument := range os.Args[4:] {
 		if os.Args[3] == "write" {
 			fmt.Printf("%x\n", must(write(client, format, argument)))

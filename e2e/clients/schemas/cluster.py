@@ -49,8 +49,9 @@ class Cluster:
         with urllib.request.urlopen(request, timeout=30) as response:
             return json.load(response)
 
-    def klamm(self, *arguments: str) -> str:
-        return subprocess.check_output([self.binary, *arguments, "--bootstrap", self.brokers[0]], text=True, timeout=60)
+    def klamm(self, *arguments: str, stdin: str = "") -> str:
+        command = [self.binary, *arguments, "--bootstrap", self.brokers[0]]
+        return subprocess.check_output(command, input=stdin, text=True, timeout=60)
 
     def wait(self) -> None:
         deadline = time.monotonic() + 90

@@ -8,18 +8,25 @@ use clap::Parser;
 use e2e::library;
 use e2e::server::{free_port, klamm_binary, without_our_settings};
 
-const PARTS: [&str; 3] = ["serializers", "kills", "verdicts"];
+const PARTS: [&str; 4] = ["serializers", "roundtrip", "kills", "verdicts"];
 
 #[derive(Parser)]
 struct Args {
     /// The checks to run.
     #[arg(value_parser = PARTS, default_values = PARTS)]
     parts: Vec<String>,
+    /// The first seed of `roundtrip`.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The number of its seeds.
+    #[arg(long, default_value_t = 20)]
+    seeds: u64,
 }
 
 fn main() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for part in Args::parse().parts {
+    let Args { parts, seed, seeds } = Args::parse();
+    for part in parts {
         let words = library::python(&root.join("clients/schemas"), &format!("{part}.py"))?;
         let mut script = Command::new(&words[0]);
         without_our_settings(script.arg(&words[1]).env("no_proxy", "127.0.0.1"));
@@ -36,8 +43,11 @@ fn main() -> Result<()> {
             let ports: Result<Vec<_>> = (0..6).map(|_| Ok(free_port()?.to_string())).collect();
             script.arg(klamm_binary()?).arg(ports?.join(","));
         }
-        if part == "serializers" {
+        if part == "serializers" || part == "roundtrip" {
             script.arg(library::go("schemas-go", &root.join("clients/schemas-go"))?);
+        }
+        if part == "roundtrip" {
+            script.args([seed, seeds].map(|it| it.to_string()));
         }
         ensure!(script.status()?.success(), "the check \"{part}\" failed");
     }
