@@ -1,4 +1,4 @@
-//! Users' regular expressions, read as Kafka and Confluent's serializers read them (ADR 0033).
+//! Users' regular expressions, read as Kafka and Confluent's serializers read them (ADR 0032).
 //!
 //! One parser reads both dialects. [`Re2`] always matches in linear time. A [`Java`] expression is translated for a
 //! library where that keeps its meaning, and otherwise runs in a [`Matcher`], which counts its steps.

@@ -52,6 +52,12 @@ pub(crate) enum Isolation {
     Lookbehind { is_negated: bool, length_max: usize },
 }
 
+impl std::fmt::Debug for Matcher {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Matcher").finish_non_exhaustive()
+    }
+}
+
 impl Matcher {
     pub(crate) fn new(tree: &Tree) -> Self {
         let mut matcher = Self {

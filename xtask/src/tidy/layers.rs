@@ -41,6 +41,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "auth",
             "broker",
             "operator",
+            "patterns",
             "bucket",
             "crds",
             "client",

@@ -1,29 +1,28 @@
 //! Finds the topics that a command line names, literally or by pattern.
 
 use client::{Admin, TopicMetadata};
-use regex_lite::Regex;
+use patterns::Re2;
 
 use crate::failure::Failure;
 
+const COMPILED_BYTES_MAX: usize = 10 << 20;
+
 /// Regular expressions, each of which must match a whole name, as in a consumer's subscription.
-pub(crate) struct Patterns(Vec<Regex>);
+pub(crate) struct Patterns(Vec<Re2>);
 
 impl Patterns {
     pub(crate) fn parse(patterns: &[String]) -> Result<Self, Failure> {
         let compiled = patterns.iter().map(|pattern| {
-            // It must be valid by itself: `a)|(b` would escape the anchors.
-            Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$"))).map_err(
-                |error| {
-                    Failure::usage(format!("invalid regular expression {pattern:?}: {error}"))
-                        .hint("write 'orders-.*' for all names that start with orders-")
-                },
-            )
+            Re2::new(pattern, &[COMPILED_BYTES_MAX]).map_err(|error| {
+                Failure::usage(format!("invalid regular expression {pattern:?}: {error}"))
+                    .hint("write 'orders-.*' for all names that start with orders-")
+            })
         });
         compiled.collect::<Result<_, _>>().map(Self)
     }
 
     pub(crate) fn matches(&self, name: &str) -> bool {
-        self.0.iter().any(|it| it.is_match(name))
+        self.0.iter().any(|it| it.matches(name))
     }
 
     /// The matching topics in order, without internal ones.

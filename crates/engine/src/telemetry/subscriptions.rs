@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use config::value::list;
 use config::{ConfigError, Properties, Settings};
-use regex_lite::{Regex, RegexBuilder};
+use patterns::{Java, Matcher};
 use sha2::{Digest, Sha256};
 use wire::Uuid;
 
@@ -16,8 +16,10 @@ use crate::metadata::Image;
 pub const SUBSCRIPTIONS_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 255;
 const VALUE_BYTES_MAX: usize = 8 << 10;
-/// A longer client attribute matches no selector. With the next limit, this bounds the time of a match.
+/// A longer client attribute matches no selector.
 const ATTRIBUTE_BYTES_MAX: usize = 255;
+/// A selector that takes more steps does not match.
+const MATCH_STEPS_MAX: usize = 10_000;
 const COMPILED_BYTES_MAX: usize = 32 << 10;
 /// How often a client without a subscription asks again.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
@@ -82,7 +84,7 @@ pub struct Subscription {
     prefixes: Vec<String>,
     interval_ms: i32,
     /// By the index in [`ATTRIBUTES`].
-    selectors: [Option<Regex>; 6],
+    selectors: [Option<Matcher>; 6],
 }
 
 impl Subscription {
@@ -92,7 +94,7 @@ impl Subscription {
             return Err(SubscriptionError::TooLong);
         }
         let settings = Settings::subscription(settings)?;
-        let mut selectors: [Option<Regex>; 6] = Default::default();
+        let mut selectors: [Option<Matcher>; 6] = Default::default();
         for selector in list(&settings.selectors) {
             let invalid = |why: String| SubscriptionError::Selector(selector.to_owned(), why);
             let (index, pattern) = selector
@@ -103,10 +105,13 @@ impl Subscription {
                 .ok_or_else(|| {
                     invalid(format!("expected NAME=PATTERN with one of {}", ATTRIBUTES.join(", ")))
                 })?;
-            let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
-            // It must be valid by itself: `a)|(b` would escape the anchors.
-            let regex = build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
-            if selectors[index].replace(regex.map_err(|it| invalid(it.to_string()))?).is_some() {
+            let matcher = Java::parse(pattern).map_err(|it| invalid(it.to_string()))?.matcher();
+            if matcher.memory_bytes() > COMPILED_BYTES_MAX {
+                return Err(invalid(format!(
+                    "it exceeds the size limit of {COMPILED_BYTES_MAX} bytes"
+                )));
+            }
+            if selectors[index].replace(matcher).is_some() {
                 return Err(invalid(
                     "the name is repeated; combine the patterns with |".to_owned(),
                 ));
@@ -118,9 +123,11 @@ impl Subscription {
 
     fn matches(&self, attributes: &[String; 6]) -> bool {
         self.selectors.iter().zip(attributes).all(|(selector, value)| {
-            selector
-                .as_ref()
-                .is_none_or(|it| value.len() <= ATTRIBUTE_BYTES_MAX && it.is_match(value))
+            let mut steps = MATCH_STEPS_MAX;
+            selector.as_ref().is_none_or(|it| {
+                value.len() <= ATTRIBUTE_BYTES_MAX
+                    && matches!(it.matches(value, &mut steps), Ok(Some(_)))
+            })
         })
     }
 }
@@ -203,7 +210,7 @@ mod tests {
     #[test]
     fn matching_subscriptions_are_combined() {
         let compiled = [
-            "metrics=a.,b.\ninterval.ms=600000\nmatch=client_id=app-.*",
+            "metrics=a.,b.\ninterval.ms=600000\nmatch=client_id=(?!all)app-.*",
             "metrics=c.\ninterval.ms=1000\nmatch=client_id=app-1,client_source_address=127.*",
             "metrics=*\nmatch=client_software_name=java,client_id=all|app",
         ];
@@ -244,7 +251,7 @@ mod tests {
             ("match=client_id", "expected NAME=PATTERN"),
             ("match=user=a", "client_source_port"),
             ("match=client_id=a)|(b", "invalid selector"),
-            ("match=client_id=(a{999}){999}", "size limit"),
+            (&format!("match=client_id={}", "(a|b)".repeat(1500)), "size limit"),
             ("match=client_id=a,client_id=b", "repeated"),
             (&format!("metrics={}", "a".repeat(9000)), "8192"),
         ] {

@@ -1,4 +1,4 @@
-//! Subject names. `:.NAME:SUBJECT` is a subject in a context, and `:.NAME:` stands for the context itself (ADR 0034).
+//! Subject names. `:.NAME:SUBJECT` is a subject in a context, and `:.NAME:` stands for the context itself (ADR 0033).
 
 use super::error::INVALID_SUBJECT;
 use super::{ApiError, Result};
