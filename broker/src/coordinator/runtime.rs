@@ -31,6 +31,7 @@ use crate::tier::Tiers;
 
 /// Pause before a log that could not be read or written is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MEMORY_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// How often an idle coordinator rereads its expiry interval.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -88,6 +89,8 @@ struct Active<S: CoordinatorShard> {
     /// The state's share of the memory budget.
     held: Held,
     retained: Held,
+    /// When a full budget may be logged again.
+    memory_warning_at: Duration,
     /// Keeps the [`Term`] current.
     alive: Rc<()>,
     next_token: u64,
@@ -206,6 +209,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         active.next_token += 1;
         let (tell, told) = oneshot::channel();
         active.open.insert(token, tell);
+        self.warn_if_memory_is_low(active, now);
         active.state.on_retained_memory(self.retained_memory.used(), self.retained_memory.total());
         let effects = step(&mut active.state, token, now);
         self.execute(&replicas, active, effects);
@@ -279,6 +283,20 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.abandon();
         self.wakeup.notify_one();
         self.releases_due.notify_one();
+    }
+
+    fn warn_if_memory_is_low(&self, active: &mut Active<S>, now: Now) {
+        let budgets = [&self.memory, &self.retained_memory];
+        let low = budgets.into_iter().find(|it| it.total() > 0 && it.used() >= it.total() / 4 * 3);
+        if let Some(budget) = low.filter(|_| now.tick >= active.memory_warning_at) {
+            active.memory_warning_at = now.after(MEMORY_WARNING_INTERVAL);
+            tracing::warn!(
+                used = budget.used(),
+                limit = budget.total(),
+                "the {} coordinator's memory is almost full, and new state is refused; hint: run `klamm doctor`",
+                S::NOUN
+            );
+        }
     }
 
     /// Appends the records as one batch, and queues the replies behind it.
@@ -435,6 +453,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             state,
             held: self.memory.hold(0),
             retained: self.retained_memory.hold(0),
+            memory_warning_at: Duration::ZERO,
             alive: Rc::new(()),
             next_token: 0,
             open: BTreeMap::new(),

@@ -99,13 +99,17 @@ impl Redrive<'_> {
     async fn run(mut self) -> Result<Summary, Failure> {
         let all = partitions(&self.admin, &self.args.dead_letter_topic, &[]).await?;
         partitions(&self.admin, &self.args.topic, &[]).await?;
-        let committed = self.admin.fetch_offsets(&self.group).await?;
-        if !committed.is_empty() && !self.args.dry_run {
-            // Earlier versions stored their progress with the default retention.
-            self.admin.commit_lasting_offsets(&self.group, &committed).await?;
-        }
+        let mut committed = self.admin.fetch_offsets(&self.group).await?;
         let starts =
             self.admin.offsets_or_end(OffsetAt::Earliest, &all, Isolation::Committed).await?;
+        for (partition, &offset) in &starts {
+            let start = Committed { offset, leader_epoch: -1, metadata: String::new() };
+            committed.entry(partition.clone()).or_insert(start);
+        }
+        if !self.args.dry_run {
+            // Nothing is sent unless the progress can be stored. Earlier versions stored it with the default retention.
+            self.admin.commit_lasting_offsets(&self.group, &committed).await?;
+        }
         for (partition, end) in
             self.admin.offsets_or_end(OffsetAt::Latest, &all, Isolation::Committed).await?
         {
@@ -153,9 +157,11 @@ impl Redrive<'_> {
         }
         if let Some(offset) = next.filter(|_| !self.args.dry_run) {
             let committed = Committed { offset, leader_epoch: -1, metadata: String::new() };
-            self.admin
-                .commit_lasting_offsets(&self.group, &[(partition.clone(), committed)].into())
-                .await?;
+            let offsets = [(partition.clone(), committed)].into();
+            self.admin.commit_lasting_offsets(&self.group, &offsets).await.inspect_err(|_| {
+                let sent = output::counted(self.summary.sent, "record");
+                output::note(format_args!("sent {sent}; the next run repeats the last of them"));
+            })?;
         }
         result
     }

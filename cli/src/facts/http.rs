@@ -18,6 +18,15 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Answers tell the time in whole seconds: in the middle they are half a second late.
 const HALF_A_SECOND_MS: i64 = 500;
 
+/// The budgets for state that clients create, and the prefixes of their metrics.
+const STATE_MEMORY: [(&str, &str); 5] = [
+    ("groups", "klamm_group_offset_memory"),
+    ("members", "klamm_group_member_memory"),
+    ("transactions", "klamm_transaction_memory"),
+    ("metadata", "klamm_metadata_memory"),
+    ("schemas", "klamm_schema_registry"),
+];
+
 /// What was answered.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Page {
@@ -40,6 +49,17 @@ impl Page {
             .extend(self.flagged("klamm_stray_logs").filter_map(|it| label(it, "directory")));
         broker.open_files = self.gauge("klamm_process_open_fds");
         broker.open_files_max = self.gauge("klamm_process_max_fds");
+        let usage = STATE_MEMORY.iter().filter_map(|(state, metric)| {
+            let used = self.gauge(&format!("{metric}_bytes"))?.saturating_mul(100);
+            Some((
+                (*state).to_owned(),
+                used.checked_div(self.gauge(&format!("{metric}_limit_bytes"))?)?,
+            ))
+        });
+        broker.state_memory = usage.collect();
+        let failing = self.samples("klamm_share_dead_letter_failing_seconds");
+        broker.failing_dead_letters =
+            failing.filter(|it| it.1 > 2.0).filter_map(|it| label(it.0, "group")).collect();
         let listener = |labels| label(labels, "listener");
         let open = self.samples("klamm_listener_authenticated").filter(|(_, value)| *value == 0.0);
         broker.unauthenticated_listeners =

@@ -116,6 +116,10 @@ pub(crate) struct BrokerFacts {
     pub(crate) open_files: Option<u64>,
     /// The limit of open file descriptors.
     pub(crate) open_files_max: Option<u64>,
+    /// The share of each memory budget that is in use, in percent, by the name that the alerts give it.
+    pub(crate) state_memory: BTreeMap<String, u64>,
+    /// Share groups whose dead letters have failed to be written for some time.
+    pub(crate) failing_dead_letters: BTreeSet<String>,
     /// Listeners that accept clients without authenticating them.
     pub(crate) unauthenticated_listeners: BTreeSet<String>,
     /// Listeners whose changed certificate or key files cannot be loaded.

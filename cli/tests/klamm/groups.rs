@@ -69,3 +69,25 @@ fn broker_settings_are_shown_and_changed() {
     up.ok("cluster config -u log.retention.ms");
     eventually("it is removed", || !up.ok("cluster config -o json").contains("86400001"));
 }
+
+#[test]
+fn pending_dead_letters_are_shown_and_not_deleted_by_accident() {
+    let up = Up::with(ONE);
+    up.ok("topic create jobs -p 1");
+    up.ok_with("produce jobs", "a\nb\n");
+    up.ok("group alter workers -c errors.deadletterqueue.topic.name=dlq.missing");
+    let reject = up.file().with_file_name("reject");
+    write(&reject, "#!/bin/sh\nexit 65\n");
+    std::fs::set_permissions(&reject, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    up.run(&format!(
+        "consume jobs -g workers --queue --from beginning --count 2 --exec {}",
+        reject.display()
+    ));
+    assert!(up.ok("group describe workers").contains("2 dead letter(s) are not written yet"));
+    for command in ["group delete workers", "topic delete jobs"] {
+        let refused = up.run(command);
+        assert!(refused.err.contains("2 dead letter(s)"), "{command}: {}", refused.err);
+    }
+    up.ok("group delete workers --discard-dead-letters");
+    up.ok("topic delete jobs");
+}

@@ -254,9 +254,9 @@ fn hint_for(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::KafkaStorageError
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::CoordinatorLoadInProgress
-        | ErrorCode::NotCoordinator => {
-            Some("run `klamm doctor` to check for full disks and offline partitions")
-        }
+        | ErrorCode::NotCoordinator => Some(
+            "run `klamm doctor` to check for full disks, exhausted memory and offline partitions",
+        ),
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => {

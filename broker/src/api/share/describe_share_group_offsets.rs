@@ -33,22 +33,31 @@ pub(crate) async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
     for group in request.groups.into_iter().filter(|it| seen.insert(it.group_id.clone())) {
-        let (topics, error_code, error_message) = split(describe(&call, &group).await);
+        let ((topics, pending), error_code, error_message) = split(describe(&call, &group).await);
         groups.push(GroupResponse {
             group_id: group.group_id,
             topics,
             error_code,
             error_message,
-            ..Default::default()
+            unknown: tagged(pending),
         });
     }
     DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
+fn tagged(pending_dead_letters: u64) -> wire::TaggedFields {
+    let mut fields = wire::TaggedFields::default();
+    if pending_dead_letters > 0 {
+        fields.push(PENDING_DEAD_LETTERS_TAG, pending_dead_letters.to_be_bytes().to_vec().into());
+    }
+    fields
+}
+
+/// Also returns the group's pending dead letters, including those of topics that the client may not see.
 async fn describe(
     call: &RequestContext,
     request: &GroupRequest,
-) -> Result<Vec<TopicResponse>, ShareError> {
+) -> Result<(Vec<TopicResponse>, u64), ShareError> {
     if !call.allows(Describe, Group, &request.group_id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
@@ -85,12 +94,8 @@ async fn describe(
                 topic.and_then(|_| by_topic.get(name)?.get(usize::try_from(index).ok()?));
             let lag = position
                 .and_then(|it| Some((ends.get(&id_of(it))? - it.offset - it.completed).max(0)));
-            let mut unknown = wire::TaggedFields::default();
-            if let Some(count @ 1..) = position.map(|it| pending[&id_of(it)]) {
-                unknown.push(PENDING_DEAD_LETTERS_TAG, count.to_be_bytes().to_vec().into());
-            }
             PartitionResponse {
-                unknown,
+                unknown: tagged(position.map_or(0, |it| pending[&id_of(it)])),
                 partition_index: index,
                 start_offset: position.map_or(-1, |it| it.offset),
                 leader_epoch: topic
@@ -112,7 +117,7 @@ async fn describe(
             ..Default::default()
         }
     });
-    Ok(topics.collect())
+    Ok((topics.collect(), pending.values().sum()))
 }
 
 fn id_of(position: &Position) -> PartitionId {

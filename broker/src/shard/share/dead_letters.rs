@@ -35,6 +35,8 @@ const OPT_IN: &str = "errors.deadletterqueue.group.enable";
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// How often coordinators look for pending dead letters, and how often they remind a leader of the same ones.
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 const RESUME_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallible {
@@ -279,14 +281,20 @@ async fn produce(
 
 /// Runs beside the coordinators. Makes leaders load partitions with pending dead letters, even if no member fetches.
 pub(crate) async fn resume_dead_letters(shard: Rc<Shard>) {
+    let (clock, mut resumed) =
+        (&shard.replicas.node.world.clock, std::collections::BTreeMap::new());
     loop {
-        shard.replicas.node.world.clock.sleep(RESUME_INTERVAL).await;
+        clock.sleep(SCAN_INTERVAL).await;
+        resumed.retain(|_, at| clock.tick() < *at + RESUME_INTERVAL);
         for id in shard.coordinator.partitions() {
-            for (group, (topic, index)) in shard.coordinator.archiving(id) {
-                if let Err(error) =
-                    load_on_leader(&shard, group, PartitionId { topic, index }).await
-                {
-                    tracing::debug!(%error, "cannot resume dead letters");
+            for key in shard.coordinator.archiving(id) {
+                if resumed.contains_key(&key) {
+                    continue;
+                }
+                let (group, (topic, index)) = key.clone();
+                match load_on_leader(&shard, group, PartitionId { topic, index }).await {
+                    Ok(()) => _ = resumed.insert(key, clock.tick()),
+                    Err(error) => tracing::debug!(%error, "cannot resume dead letters"),
                 }
             }
         }

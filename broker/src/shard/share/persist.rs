@@ -83,7 +83,9 @@ impl StateWriter<'_> {
                 (partition.unconfirmed.take(), partition.state.borrow().snapshot());
             let (is_changed, is_paused) =
                 (snapshot != stored, partition.status() == Status::Paused);
-            if is_changed || is_paused || now >= verify_at {
+            // After a reset, the state's next owner would write the same dead letters again.
+            let writes_letters = !waiting.is_empty() && snapshot.is_archiving();
+            if is_changed || is_paused || writes_letters || now >= verify_at {
                 (version, stored) = (version.wrapping_add(is_changed.into()), snapshot);
                 self.retry(async || coordinator::store(shard, partition, version, &stored).await)
                     .await?;

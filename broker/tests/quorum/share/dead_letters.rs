@@ -126,3 +126,22 @@ fn the_offsets_of_a_redrive_outlast_the_retention() {
         assert_eq!(admin.fetch_offsets("redrive").await.unwrap().len(), 1);
     });
 }
+
+#[test]
+fn a_reset_does_not_repeat_pending_dead_letters() {
+    with_queue(5429, &[], async |cluster, admin| {
+        configure(cluster, &COPY).await;
+        produce(cluster, "ab").await;
+        let mut worker = Worker::new(cluster);
+        worker.poll().await;
+        assert_eq!(worker.ack(0..=1, Ack::Reject).await, None);
+        worker.member.close().await.unwrap();
+        assert_eq!(admin.pending_dead_letters(GROUP).await.unwrap(), 2);
+        admin.alter_share_offsets(GROUP, &[(partition(), 2)].into()).await.unwrap();
+        create(admin, DLQ).await;
+        let opt_in = [("errors.deadletterqueue.group.enable", "true")];
+        alter(cluster, ConfigResource::Topic(DLQ.into()), &opt_in).await;
+        pause(cluster, 40).await;
+        assert_eq!(dead_letters(cluster).await.len(), 2);
+    });
+}

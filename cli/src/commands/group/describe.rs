@@ -60,6 +60,9 @@ struct Described {
     offsets: Vec<LagRow>,
     /// The settings that it overrides.
     config: BTreeMap<String, String>,
+    /// Set for a share group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pending_dead_letters: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -110,6 +113,9 @@ pub(super) fn run(args: &DescribeArgs) -> Result<(), Failure> {
             row.member = owners.get(&partition).cloned();
         }
         let mut described = describe(&args.group, found, offsets);
+        if described.kind == GroupKind::Share.name() {
+            described.pending_dead_letters = Some(admin.pending_dead_letters(&args.group).await?);
+        }
         // Settings need an ACL of their own, and Kafka 3 has none.
         match admin.group_overrides(&args.group).await {
             Err(client::Error::Refused { .. }) => {}
@@ -141,6 +147,7 @@ fn describe(name: &str, found: GroupDescription, offsets: Vec<LagRow>) -> Descri
         name: name.to_owned(),
         kind: found.kind.name(),
         config: BTreeMap::new(),
+        pending_dead_letters: None,
         state: found.state,
         protocol_type: found.protocol_type,
         protocol: found.protocol,
@@ -161,6 +168,9 @@ fn print(described: &Described) -> Result<(), Failure> {
     ))?;
     for (key, value) in &described.config {
         output::line(format_args!("  {key}={}", output::printable(value)))?;
+    }
+    if let Some(count @ 1..) = described.pending_dead_letters {
+        output::line(format_args!("  {count} dead letter(s) are not written yet"))?;
     }
     if !described.members.is_empty() {
         output::line("")?;

@@ -2,6 +2,7 @@
 
 use client::Admin;
 use serde::Serialize;
+use wire::ErrorCode;
 
 use super::lag_of;
 use crate::failure::Failure;
@@ -38,7 +39,7 @@ pub(crate) async fn gather(admin: &Admin) -> Result<Vec<GroupRow>, Failure> {
     let mut rows = Vec::new();
     for group in admin.list_groups().await? {
         let described = match admin.describe_group(&group.id).await {
-            Err(error) if error.code() == Some(wire::ErrorCode::TopicAuthorizationFailed) => {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
                 output::note(format!("skipped {}", output::printable(&error.to_string())));
                 continue;
             }
@@ -95,14 +96,26 @@ pub(super) struct DeleteArgs {
     connect: Connect,
 }
 
+/// Brokers without share groups have none, and Kafka refuses the request for other types of group.
+async fn pending_dead_letters(admin: &Admin, group: &str) -> Result<u64, client::Error> {
+    let none =
+        [ErrorCode::UnsupportedVersion, ErrorCode::GroupIdNotFound, ErrorCode::InvalidGroupId];
+    match admin.pending_dead_letters(group).await {
+        Err(client::Error::Unsupported { .. }) => Ok(0),
+        Err(error) if error.code().is_some_and(|it| none.contains(&it)) => Ok(0),
+        result => result,
+    }
+}
+
 pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     session::run(async {
         let admin = session::admin(&args.connect)?;
         for group in &args.groups {
-            // Only Klamm's share groups report any, and the deletion has its own errors.
-            let offsets = admin.share_offsets(group).await.unwrap_or_default();
-            let pending: u64 = offsets.values().map(|it| it.pending_dead_letters).sum();
-            if pending > 0 && !args.discard_dead_letters {
+            let pending = match args.discard_dead_letters {
+                true => 0,
+                false => pending_dead_letters(&admin, group).await?,
+            };
+            if pending > 0 {
                 return Err(Failure::new(format!(
                     "group {} has {pending} dead letter(s) that are not written yet",
                     output::printable(group)

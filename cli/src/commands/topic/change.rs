@@ -166,6 +166,38 @@ pub(super) fn trim(args: &TrimArgs) -> Result<(), Failure> {
     })
 }
 
+/// Fails if a share group has pending dead letters of these topics. A topic must be deletable while coordinators are down, as on
+/// a full disk, so groups that cannot be read in time are passed over.
+async fn check_dead_letters(
+    admin: &client::Admin,
+    topics: &BTreeSet<String>,
+) -> Result<(), Failure> {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+    let search = async {
+        let groups = admin.list_groups().await.unwrap_or_default();
+        for group in groups.iter().filter(|it| it.protocol_type == "share") {
+            let offsets = admin.share_offsets(&group.id).await.unwrap_or_default();
+            let affected = offsets.iter().filter(|(it, _)| topics.contains(&it.topic));
+            if let pending @ 1.. = affected.map(|(_, it)| it.pending_dead_letters).sum::<u64>() {
+                let group = output::printable(&group.id);
+                return Err(Failure::new(format!(
+                    "this would discard {pending} dead letter(s) of group {group} that are not written yet"
+                ))
+                .hint("fix the group's dead-letter topic first, or add --discard-dead-letters"));
+            }
+        }
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        result = search => result,
+        () = admin.cluster().world().clock.sleep(TIMEOUT) => {
+            output::note("cannot check for pending dead letters: a coordinator does not respond");
+            Ok(())
+        }
+    }
+}
+
 /// Delete topics and their records.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteArgs {
@@ -181,6 +213,9 @@ pub(super) struct DeleteArgs {
     /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
+    /// Delete a topic even if a share group has dead letters of it that are not written yet
+    #[arg(long)]
+    discard_dead_letters: bool,
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -204,6 +239,9 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<(), Failure> {
                 args.confirmation.check_matches(&matching)?;
             }
             names = matching.into_iter().collect();
+        }
+        if !args.discard_dead_letters {
+            check_dead_letters(&admin, &names).await?;
         }
         for name in &names {
             let result = match args.dry_run {

@@ -25,7 +25,7 @@ pub struct ShareOffset {
     pub pending_dead_letters: u64,
 }
 
-/// The tagged field with [`ShareOffset::pending_dead_letters`] in a DescribeShareGroupOffsets response.
+/// The tagged field with the pending dead letters of a group or partition in a DescribeShareGroupOffsets response.
 pub const PENDING_DEAD_LETTERS_TAG: u32 = 10_000;
 
 fn pending_dead_letters(fields: &wire::TaggedFields) -> u64 {
@@ -103,6 +103,21 @@ impl Admin {
             }
         }
         Ok(offsets)
+    }
+
+    /// The records of a group that wait for its dead-letter topic, in all topics. Only Klamm reports them.
+    pub async fn pending_dead_letters(&self, group: &str) -> Result<u64, Error> {
+        let no_topics = DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.into(),
+            topics: Some(Vec::new()),
+            ..Default::default()
+        };
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: vec![no_topics], ..Default::default() };
+        let response = self.ask_group(group, &request, |it| {
+            it.groups.first().map(|it| (it.error_code, &it.error_message))
+        });
+        Ok(pending_dead_letters(&response.await?.1.groups[0].unknown))
     }
 
     /// Sets start offsets of a group without members. Creates the group if needed.

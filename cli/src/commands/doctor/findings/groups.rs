@@ -11,7 +11,11 @@ const SETTLED: &str = "Stable";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let of_group = |(name, group): (&String, &GroupFacts)| {
-        let mut found = vec![ahead(facts, name, group), not_ready(name, group)];
+        let mut found = vec![
+            ahead(facts, name, group),
+            not_ready(name, group),
+            failing_dead_letters(facts, name),
+        ];
         if group.state == SETTLED {
             found.push(without_commits(facts, name, group));
             found.push(stalled(facts, name, group));
@@ -51,6 +55,20 @@ fn ahead(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
             command("group reset", name, "--to @TIME")
         ),
     ))
+}
+
+fn failing_dead_letters(facts: &Facts, name: &str) -> Option<Finding> {
+    facts.brokers.values().any(|it| it.failing_dead_letters.contains(name)).then(|| {
+        Finding::new(
+            Urgency::Now,
+            "dead-letters-failing",
+            format!("share group {name} cannot write its dead letters"),
+            format!(
+                "see the cause in the broker's log, and the dead-letter topic in {}",
+                command("group describe", name, "")
+            ),
+        )
+    })
 }
 
 fn not_ready(name: &str, group: &GroupFacts) -> Option<Finding> {

@@ -7,6 +7,7 @@
 //! | `replicas.rs` | what does the loss of a broker cost? |
 //! | `quorum.rs` | who decides, and can one of them be missed? |
 //! | `disks.rs` | is there room, and for how long? |
+//! | `memory.rs` | is a budget for groups, transactions, metadata or schemas full? |
 //! | `groups.rs` | do readers get on? |
 //! | `transactions.rs` | does a transaction block `read_committed` consumers? |
 //! | `retention.rs` | is anything deleted before it is read? |
@@ -39,6 +40,7 @@ mod groups;
 mod healthy;
 mod leaders;
 mod logs;
+mod memory;
 mod partitions;
 mod quorum;
 mod racks;
@@ -108,6 +110,7 @@ pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
         declared::find,
         quorum::find,
         disks::find,
+        memory::find,
         retention::find,
         transactions::find,
         groups::find,
