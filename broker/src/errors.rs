@@ -217,6 +217,7 @@ impl KafkaCode for UpdateFeaturesError {
             FeatureProblem::Unknown
             | FeatureProblem::Transactions
             | FeatureProblem::Groups
+            | FeatureProblem::Schemas
             | FeatureProblem::Controller(_)
             | FeatureProblem::Secured
             | FeatureProblem::Broker { .. }

@@ -91,3 +91,15 @@ fn pending_dead_letters_are_shown_and_not_deleted_by_accident() {
     up.ok("group delete workers --discard-dead-letters");
     up.ok("topic delete jobs");
 }
+
+#[test]
+fn a_repeated_shift_shows_its_first_result_and_offsets_are_copied_to_a_new_group() {
+    let up = Up::with(ONE);
+    up.ok("topic create jobs -p 2");
+    up.ok_with("produce jobs -p 0", "a\nb\nc\nd\n");
+    up.ok("group reset old --create --topic jobs -p 0 --to end");
+    let shift = || up.ok("group reset old --shift-by -2 --token a");
+    assert_eq!(shift(), shift());
+    let copied = up.ok("group reset new --to-group old --create");
+    assert!(copied.split_whitespace().skip(4).eq(["jobs", "0", "none", "2"]), "{copied}");
+}

@@ -99,10 +99,10 @@ fn the_registry_is_read_only_without_its_feature_level() {
         cluster.settle().await;
         let id = register(cluster, 1, "orders").await.unwrap();
         let admin = client::admin::Admin::new(cluster.clients());
-        admin
-            .update_feature("klamm.schema.version", 0, LevelChange::SafeDowngrade, false)
-            .await
-            .unwrap();
+        let lower = |change| admin.update_feature("klamm.schema.version", 0, change, false);
+        let refused = lower(LevelChange::SafeDowngrade).await.unwrap_err().to_string();
+        assert!(refused.contains("may have contexts"), "{refused}");
+        lower(LevelChange::UnsafeDowngrade).await.unwrap();
         pause(cluster, 1).await;
         assert_eq!(register(cluster, 2, "payments").await, None);
         assert_eq!(register(cluster, 2, "orders").await, Some(id));

@@ -41,6 +41,12 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
         let admin = session::admin(&args.connect)?;
         if args.dry_run || !args.set.is_empty() || !args.unset.is_empty() {
             let changes = config_changes(args.set.clone(), &args.unset)?;
+            if !args.unset.is_empty() {
+                let current = admin.describe_configs(&resource, false).await?;
+                for key in args.unset.iter().filter(|it| !current.contains_key(*it)) {
+                    output::warning(format_args!("{} is not set", output::printable(key)));
+                }
+            }
             admin.alter_configs(&resource, &changes, args.dry_run).await?;
             let done = if args.dry_run { "would be altered" } else { "altered" };
             return output::line(format_args!("{resource} {done}"));

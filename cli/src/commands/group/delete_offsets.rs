@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::options::Connect;
 use crate::{output, session};
 
-/// Delete a group's committed offsets for topics that it no longer reads.
+/// Delete a group's committed offsets for topics that it no longer reads. Share groups are not supported.
 #[derive(Debug, clap::Args)]
 pub(super) struct DeleteOffsetsArgs {
     /// Group id

@@ -32,8 +32,8 @@ pub(super) struct ResetArgs {
     /// Remove the group's active members first
     #[arg(long)]
     fence: bool,
-    /// Create the group if it does not exist; requires --topic
-    #[arg(long, requires = "topic")]
+    /// Create the group if it does not exist; requires --topic or --to-group
+    #[arg(long)]
     create: bool,
     /// Idempotency token: a reset with the same token is applied only once
     #[arg(long, value_name = "TEXT")]
@@ -72,6 +72,9 @@ struct MoveRow {
 }
 
 pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
+    if args.create && args.topic.is_empty() && args.target.to_group.is_none() {
+        return Err(Failure::usage("--create requires --topic or --to-group"));
+    }
     session::run(async {
         let admin = session::admin(&args.connect)?;
         let kind = admin.describe_group(&args.group).await?.map(|it| it.kind);
@@ -80,7 +83,7 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
                 .hint("list the groups with `klamm group list`, or use --create"));
         }
         let kind = kind.unwrap_or(GroupKind::Classic);
-        let to = clamped(&admin, targets(&admin, args, kind).await?).await?;
+        let mut to = clamped(&admin, targets(&admin, args, kind).await?).await?;
         let previous = if args.dry_run {
             let committed = admin.group_offsets(&args.group, kind).await?;
             let at = |p: &TopicPartition| committed.get(p).map(|committed| committed.start);
@@ -92,6 +95,16 @@ pub(super) fn run(args: &ResetArgs) -> Result<(), Failure> {
             let done = admin.reset_group_offsets(&reset).await?;
             if done.already_done {
                 output::note("a reset with this token was applied before; no offsets were changed");
+                if let Some(shift) = args.target.shift_by {
+                    // That shift began at the offsets of that time.
+                    let from =
+                        done.previous.iter().filter_map(|(it, at)| Some((it.clone(), (*at)?)));
+                    to = clamped(
+                        &admin,
+                        from.map(|(it, at)| (it, at.saturating_add(shift))).collect(),
+                    )
+                    .await?;
+                }
             }
             done.previous
         };

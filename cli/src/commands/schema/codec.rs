@@ -19,10 +19,10 @@ const CACHED_MAX: usize = 1000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct EncodeArgs {
-    /// Encode JSON values with the latest schema of a subject [default subject: TOPIC-value]
+    /// Encode JSON values with the latest schema of a subject [default subject: the topic's, or TOPIC-value]
     #[arg(long, value_name = "SUBJECT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     encode: Option<String>,
-    /// Encode JSON keys in the same way [default subject: TOPIC-key]
+    /// Encode JSON keys in the same way [default subject: the topic's, or TOPIC-key]
     #[arg(long, value_name = "SUBJECT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     encode_key: Option<String>,
     /// Protobuf message of the values [default: the first in the schema]
@@ -56,11 +56,16 @@ impl Encoder {
         topic: &str,
     ) -> Result<Self, Failure> {
         let (admin, mut schemas) = (Admin::new(cluster.clone()), [None, None]);
-        for (slot, (part, subject)) in
-            schemas.iter_mut().zip([("key", &args.encode_key), ("value", &args.encode)])
+        let subjects = [&args.encode_key, &args.encode];
+        let settings = match subjects {
+            [None, None] => None,
+            _ => Some(validation(&admin, topic).await),
+        };
+        for ((slot, subject), setting) in
+            schemas.iter_mut().zip(subjects).zip(settings.iter().flatten())
         {
             let Some(subject) = subject else { continue };
-            let subject = if subject.is_empty() { &format!("{topic}-{part}") } else { subject };
+            let subject = if subject.is_empty() { &setting.subject } else { subject };
             let found = get(&admin, &format!("{}/latest", versions_path(subject))).await?;
             if !found["ruleSet"].is_null() {
                 return Err(Failure::new(format!(
@@ -81,10 +86,7 @@ impl Encoder {
                  it in the schema; declare nested messages before map fields"
             ));
         }
-        let are_plain = match schemas {
-            [None, None] => [false; 2],
-            _ => validation(&admin, topic).await.map(|it| it.is_plain),
-        };
+        let are_plain = settings.map_or([false; 2], |it| it.map(|it| it.is_plain));
         Ok(Self { schemas, are_plain, message: args.message.clone(), records: 0 })
     }
 
@@ -166,7 +168,9 @@ impl Decoder {
             let json = match framing::split(data, header) {
                 Ok((id, payload)) => match Box::pin(self.schema(subject, id)).await? {
                     Some(schema) => schema.decode(payload),
-                    None => Err(schemas::Error::new(format_args!("schema {id} is not registered"))),
+                    None => Err(schemas::Error::new(format_args!(
+                        "schema {id} is not registered in the context of klamm.schema.{part}.subject"
+                    ))),
                 },
                 Err(_) if is_plain => continue,
                 Err(error) => Err(error),

@@ -90,11 +90,18 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
         .ok_or_else(|| Failure::new("the URL is not that of a schema registry"))?;
     let (mut versions, mut modes) = (Vec::new(), Vec::new());
     let mut configs = vec![(None, source.get("/config").await?)];
-    let contexts: BTreeSet<_> = subjects.iter().map(|it| split_subject(text(it)).0).collect();
-    for context in contexts.into_iter().filter(|it| !it.is_empty()) {
+    let mut contexts: BTreeSet<_> =
+        subjects.iter().map(|it| split_subject(text(it)).0.to_owned()).collect();
+    // This also names those that have only settings. Not every registry has the route.
+    let listed = source.get("/contexts").await.unwrap_or_default();
+    contexts.extend(
+        items(&listed).iter().map(text).filter(|it| *it != ".").map(|it| format!(":{it}:")),
+    );
+    for context in contexts.iter().filter(|it| !it.is_empty()) {
         // The effective settings, because a context of Confluent's does not inherit those of the default one.
         let path = format!("/config/{}?defaultToGlobal=true", escape(context));
-        configs.push((Some(context.to_owned()), source.get(&path).await?));
+        configs.push((Some(context.clone()), source.get(&path).await?));
+        modes.extend(read_only_mode(source, context).await);
     }
     for subject in subjects.iter().map(text) {
         let (path, escaped) = (versions_path(subject), escape(subject));
@@ -108,13 +115,16 @@ async fn read(source: &Source) -> Result<Contents, Failure> {
             ));
         }
         configs.push((Some(subject.to_owned()), source.get(&format!("/config/{escaped}")).await?));
-        // Not every registry has modes, and they only cause a warning.
-        let mode = source.get(&format!("/mode/{escaped}")).await.unwrap_or_default();
-        if text(&mode["mode"]).starts_with("READONLY") {
-            modes.push(format!("{subject} ({})", text(&mode["mode"])));
-        }
+        modes.extend(read_only_mode(source, subject).await);
     }
     Ok(Contents { versions: in_reference_order(versions), configs, modes })
+}
+
+/// Not every registry has modes, and they only cause a warning.
+async fn read_only_mode(source: &Source, subject: &str) -> Option<String> {
+    let found = source.get(&format!("/mode/{}", escape(subject))).await.ok()?;
+    let mode = text(&found["mode"]);
+    mode.starts_with("READONLY").then(|| format!("{subject} ({mode})"))
 }
 
 /// Versions with a reference that the other registry lacks come last.
@@ -172,20 +182,30 @@ fn remove_unsupported(contents: &mut Contents, feature_level: i16) -> Vec<String
     });
     let subjects = contents.versions.iter().map(|(it, _)| text(&it["subject"]));
     let kept: BTreeSet<&str> = subjects.flat_map(|it| [it, split_subject(it).0]).collect();
-    contents.configs.retain(|(subject, _)| subject.as_deref().is_none_or(|it| kept.contains(it)));
+    let is_context = |name: &str| feature_level >= 2 && split_subject(name).1.is_empty();
+    contents
+        .configs
+        .retain(|(name, _)| name.as_deref().is_none_or(|it| kept.contains(it) || is_context(it)));
     reasons
 }
 
 async fn write(admin: &Admin, contents: &Contents) -> Result<(), Failure> {
-    for (version, _) in &contents.versions {
-        let registered =
-            admin.registry("POST", &versions_path(text(&version["subject"])), version).await;
+    let mut deletions = Vec::new();
+    for (version, is_deleted) in &contents.versions {
+        let subject = versions_path(text(&version["subject"]));
+        let path = format!("{subject}/{}", version["version"]);
+        // A repeated import must not bring back what was deleted here.
+        let stored = admin.registry("GET", &format!("{path}?deleted=true"), &Value::Null).await;
+        if stored.is_ok_and(|it| it["deleted"] == true && it["id"] == version["id"]) {
+            continue;
+        }
+        let registered = admin.registry("POST", &subject, version).await;
         registered
             .map_err(|error| Failure::new(format!("cannot import {}: {error}", name(version))))?;
+        deletions.extend(is_deleted.then_some(path));
     }
-    for (version, _) in contents.versions.iter().rev().filter(|(_, is_deleted)| *is_deleted) {
-        let path = format!("{}/{}", versions_path(text(&version["subject"])), version["version"]);
-        admin.registry("DELETE", &path, &Value::Null).await?;
+    for path in deletions.iter().rev() {
+        admin.registry("DELETE", path, &Value::Null).await?;
     }
     for (subject, config) in &contents.configs {
         let Value::Object(config) = config else { continue };
@@ -207,6 +227,21 @@ async fn write(admin: &Admin, contents: &Contents) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_schema_is_imported_after_its_variant_with_metadata() {
+        let version = |id: i32, metadata: Value| {
+            (
+                json!({"subject": format!("s{id}"), "version": 1, "id": id, "schema": "\"int\"", "metadata": metadata}),
+                false,
+            )
+        };
+        let versions = vec![version(2, json!({"properties": {"a": "1"}})), version(1, Value::Null)];
+        let configs = vec![(Some(":.empty:".to_owned()), json!({}))];
+        let mut contents = Contents { versions, configs, modes: Vec::new() };
+        assert_eq!(remove_unsupported(&mut contents, FEATURE_LEVEL_MAX), [""; 0]);
+        assert_eq!(contents.configs.len(), 1);
+    }
 
     #[test]
     fn every_unsupported_version_and_what_depends_on_it_is_listed() {

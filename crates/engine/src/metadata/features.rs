@@ -139,6 +139,12 @@ pub enum FeatureProblem {
          does, then request an unsafe downgrade"
     )]
     Groups,
+    /// The registry may hold what level 1 lacks. The controller does not read its log.
+    #[error(
+        "the schema registry may have contexts, metadata or rules; hint: check that it never had a \
+         named context and that no client needs the others, then request an unsafe downgrade"
+    )]
+    Schemas,
     /// It is named twice.
     #[error("duplicate feature in the request")]
     Duplicate,
@@ -346,6 +352,13 @@ impl Controller<'_> {
             UpdateType::Upgrade if level < now => Err(FeatureProblem::Downgrade(now)),
             UpdateType::SafeDowngrade | UpdateType::UnsafeDowngrade if level > now => {
                 Err(FeatureProblem::Upgrade(now))
+            }
+            UpdateType::SafeDowngrade
+                if name == SCHEMA_VERSION
+                    && now >= 2
+                    && self.image.topic(super::SCHEMA_REGISTRY).is_some() =>
+            {
+                Err(FeatureProblem::Schemas)
             }
             UpdateType::SafeDowngrade if level == 0 && was_used => Err(problem),
             _ => Ok(vec![Record::Feature { name: name.into(), level }]),

@@ -177,9 +177,14 @@ impl Call<'_> {
         }
         self.denied = Some((action, subject.map(str::to_owned)));
         let resource = subject.map_or("the registry".to_owned(), |it| format!("subject '{it}'"));
+        let hint = match action {
+            Action::Read => "; hint: grant Describe",
+            Action::Configure => "; hint: grant AlterConfigs",
+            Action::Write | Action::Delete => "",
+        };
         Err(ApiError::new(
             error::FORBIDDEN,
-            format!("User is denied operation {action:?} on {resource}"),
+            format!("User is denied operation {action:?} on {resource}{hint}"),
         ))
     }
 

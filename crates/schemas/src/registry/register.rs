@@ -258,7 +258,16 @@ impl Call<'_> {
         // All subjects of a context share the ids.
         self.authorize(Action::Configure, None)?;
         for taken in [SchemaId::Number(id), SchemaId::Guid(candidate.definition.guid)] {
-            if self.state.find(subject, taken).any(|(_, it)| !candidate.is(self.state, it)) {
+            // A search by GUID also finds the same schema with other metadata, which has a GUID of its own.
+            let is_variant = |it: &Definition| {
+                matches!(taken, SchemaId::Guid(guid) if guid != it.guid)
+                    && candidate.has_schema_of(self.state, it)
+            };
+            if self
+                .state
+                .find(subject, taken)
+                .any(|(_, it)| !candidate.is(self.state, it) && !is_variant(it))
+            {
                 return Err(ApiError::not_permitted(format!(
                     "The id {taken} belongs to another schema"
                 )));
