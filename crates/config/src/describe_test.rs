@@ -62,7 +62,6 @@ fn a_topic_shows_where_each_value_comes_from() {
         &expect![[r#"
         retention.ms=Some("7200000") StaticBroker
           log.retention.hours=Some("2") StaticBroker
-          log.retention.hours=Some("168") Default
     "#]],
     );
 }

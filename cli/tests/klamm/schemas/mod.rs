@@ -134,15 +134,15 @@ fn an_import_over_tls_keeps_ids_references_and_deletions() {
         target.run_with("schema register new - -t avro", "\"int\"").out,
         "new: version 1, id 4\n"
     );
-    target.ok("schema delete a-value");
-    target.ok(&format!("{import} --source-user app --source-password-file {secret}/password"));
-    assert!(!target.ok("schema list").contains("a-value"));
     target.ok("topic create a");
     assert_eq!(
         target.run_with("produce a --encode --encode-key=new -k 5", r#"{"z":{"n":2}}"#).code,
         0
     );
     assert_eq!(target.ok("consume a -e --decode --decode-key -f %k%s"), r#"5{"z":{"n":2}}"#);
+    target.ok("schema delete a-value");
+    target.ok(&format!("{import} --source-user app --source-password-file {secret}/password"));
+    assert!(!target.ok("schema list").contains("a-value"));
 }
 
 #[test]
