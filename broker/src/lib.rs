@@ -3,6 +3,7 @@
 //! The modules form layers and import only from lower ones. ARCHITECTURE.md describes the layers, and
 //! `cargo xtask tidy` enforces them. Decisions are made in `crates/engine`; this crate executes them.
 
+mod admission;
 mod api;
 mod controller;
 mod controller_client;
@@ -22,6 +23,7 @@ mod net;
 mod node;
 mod partition;
 mod peer;
+mod peer_connections;
 mod previous_broker_epoch;
 mod quorum;
 mod readiness;
@@ -32,8 +34,10 @@ mod router;
 mod security;
 mod server;
 mod shard;
+mod share;
 mod tier;
 mod trace;
+mod transactions;
 
 pub use api::LogLevels;
 pub use data_dir::DataDirError;

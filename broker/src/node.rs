@@ -5,6 +5,7 @@ use std::sync::Arc;
 use engine::{BrokerId, Now};
 use world::{World, watch};
 
+use crate::ids::PartitionId;
 use crate::lifecycle::Lifecycle;
 use crate::metadata::{AppliedMetadataOffset, Recent, State};
 use crate::peer::PeerConnector;
@@ -34,6 +35,11 @@ impl Node {
     /// The newest state.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::clone(&self.states.borrow())
+    }
+
+    /// The leader of a partition in the current metadata.
+    pub(crate) fn leader_of(&self, id: PartitionId) -> Option<BrokerId> {
+        self.state().image.topic_by_id(id.topic)?.partition(id.index)?.leader
     }
 
     /// Subscribes to metadata changes.

@@ -13,7 +13,7 @@ use crate::security::Security;
 const WARNING_INTERVAL_SECONDS: u64 = 30;
 
 /// What a connection is used for. Determines its client id.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
     /// Requests to and from the active controller.
     Controller,

@@ -17,8 +17,10 @@ use super::data::produce::Awaited;
 use super::settings::LogLevels;
 use super::share::SessionOwner;
 use super::telemetry::Telemetry;
+use crate::admission::ConnectionWork;
 use crate::controller::ActiveController;
 use crate::controller_client::ProducerIdManager;
+use crate::coordinator::GroupCoordinator;
 use crate::log_manager::LogManager;
 use crate::memory::Allowance;
 use crate::metadata::State;
@@ -27,7 +29,6 @@ use crate::node::Node;
 use crate::replica_manager::ReplicaManager;
 use crate::security::{Identity, Privilege, Session, Throttle};
 use crate::shard::Shard;
-use crate::shard::validation::ProduceQueues;
 use crate::tier::Tiers;
 use crate::trace::Span;
 
@@ -86,7 +87,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) old_client: OnceCell<Client>,
     /// Producers that will begin once their topic is known here.
     pub(crate) awaited: RefCell<Awaited>,
-    pub(crate) produce_queues: Rc<ProduceQueues>,
+    pub(crate) validation_work: Arc<ConnectionWork>,
     /// Set by the first ShareFetch.
     pub(super) share_sessions: OnceCell<SessionOwner>,
     /// Whether the transport supports zero-copy sends. TLS does not.
@@ -114,7 +115,7 @@ impl ConnectionContext {
             software: OnceCell::new(),
             old_client: OnceCell::new(),
             awaited: RefCell::default(),
-            produce_queues: Rc::default(),
+            validation_work: Arc::default(),
             share_sessions: OnceCell::new(),
             sends_files: Cell::new(false),
             next_request: Rc::default(),
@@ -184,6 +185,10 @@ impl RequestContext {
 
     pub(crate) fn replicas(&self) -> &Rc<ReplicaManager> {
         &self.shard().replicas
+    }
+
+    pub(crate) fn groups(&self) -> &Rc<GroupCoordinator> {
+        &self.shard().groups
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {

@@ -1,6 +1,5 @@
 //! Sends requests to the active controller. A channel and its connection stay on one thread.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use world::watch;
 
 use crate::controller::{ActiveController, Ask};
 use crate::peer::Purpose;
+use crate::peer_connections::{ConnectionKey, PeerConnections, PeerError};
 use crate::quorum::Leadership;
 
 /// Why there is no answer.
@@ -26,12 +26,12 @@ pub(crate) enum AskError {
 /// Calls the controller directly if it is active on this node, and otherwise over a cached connection.
 pub(crate) struct ControllerChannel {
     local: Arc<ActiveController>,
-    open: RefCell<Option<(BrokerId, Connection)>>,
+    connections: PeerConnections,
 }
 
 impl ControllerChannel {
     pub(crate) fn new(local: &Arc<ActiveController>) -> Self {
-        Self { local: Arc::clone(local), open: RefCell::default() }
+        Self { local: Arc::clone(local), connections: PeerConnections::new(&local.node) }
     }
 
     /// Sends a request without retrying. The caller checks the response's error code, because the controller may
@@ -73,7 +73,7 @@ impl ControllerChannel {
             biased;
             answer = answer => answer,
             () = another(&mut leaderships, leader) => {
-                self.open.borrow_mut().take();
+                self.connections.retain(|key| key.broker != leader);
                 Err(AskError::NoController)
             }
         }
@@ -81,16 +81,13 @@ impl ControllerChannel {
 
     /// A connection to the active controller, which is another node.
     async fn connection(&self, leader: BrokerId) -> Result<Connection, AskError> {
-        if let Some((to, connection)) = &*self.open.borrow()
-            && *to == leader
-            && !connection.is_closed()
-        {
-            return Ok(connection.clone());
-        }
-        let (host, port) = self.local.node.address_of(leader).ok_or(AskError::NoController)?;
-        let connection = self.local.node.peers.connect(&host, port, Purpose::Controller).await?;
-        *self.open.borrow_mut() = Some((leader, connection.clone()));
-        Ok(connection)
+        self.connections.retain(|key| key.broker == leader);
+        let connection =
+            self.connections.get(ConnectionKey::new(leader, Purpose::Controller)).await;
+        connection.map_err(|error| match error {
+            PeerError::NoAddress => AskError::NoController,
+            PeerError::Client(error) => error.into(),
+        })
     }
 }
 

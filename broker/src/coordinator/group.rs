@@ -1,24 +1,34 @@
 //! The group coordinator: connects the engine's [`Groups`] to the runtime.
 
-use std::convert::Infallible;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::BrokerConfig;
+use engine::ProducerEpoch;
+use engine::Token;
+use engine::group::{CommitReply, CommitRequest, OffsetsWanted, ShareStep, TypedRequest};
 use engine::group::{
     EncodedRecord, GroupConfig, Groups, Progress, RecordError, Reply, Request, RetainedMemory,
-    Token,
 };
 use engine::log::LogConfig;
 use engine::metadata::CONSUMER_OFFSETS;
 use engine::share::PartitionKey;
+use engine::share::ShareError;
 use engine::{Now, TopicId};
+use futures_util::future::BoxFuture;
+use wire::ErrorCode;
 use wire::record::{HEADER_LEN, NewRecord, Record};
 
-use super::Coordinator;
 use super::state_machine::{CoordinatorShard, Effects};
+use super::{Coordinator, Unavailable, committed, within};
+use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
+use crate::memory::Allowance;
 use crate::metadata::State;
+use crate::replica_manager::ReplicaManager;
+use crate::router::Router;
+use crate::tier::Tiers;
 
 impl From<engine::group::Effects> for Effects<Groups> {
     fn from(effects: engine::group::Effects) -> Self {
@@ -35,7 +45,8 @@ impl CoordinatorShard for Groups {
     type Request = Request;
     type Reply = Reply;
     type Record = EncodedRecord;
-    type Action = Infallible;
+    /// A share group, and the number of pending dead letters that a deletion has discarded.
+    type Action = (Arc<str>, u64);
     type ReplayError = RecordError;
 
     const TOPIC: &str = CONSUMER_OFFSETS;
@@ -68,7 +79,7 @@ impl CoordinatorShard for Groups {
         self.step(token, request, now).into()
     }
 
-    fn take_discarded(&mut self) -> Vec<(Arc<str>, u64)> {
+    fn take_actions(&mut self) -> Vec<Self::Action> {
         self.take_discarded_dead_letters()
     }
 
@@ -115,7 +126,98 @@ impl CoordinatorShard for Groups {
     }
 }
 
-impl Coordinator<Groups> {
+/// How long a share group's write may take to be replicated before its sender gets a retriable error.
+pub(crate) const SHARE_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The group coordinators of one shard.
+pub(crate) type GroupCoordinator = Coordinator<Groups>;
+
+impl GroupCoordinator {
+    /// Creates the group coordinators of a shard. `offset_memory` is the budget for state that outlives its clients.
+    pub(crate) fn for_groups(
+        replicas: &Rc<ReplicaManager>,
+        tiers: Arc<Tiers>,
+        router: Router<Self>,
+        memory: Allowance,
+        offset_memory: Allowance,
+    ) -> Rc<Self> {
+        let counters = Rc::clone(replicas);
+        let on_discarded = move |_, (group, count): (Arc<str>, u64)| {
+            counters.counts().share.discarded.add(count);
+            tracing::warn!(
+                ?group,
+                count,
+                "discarded pending dead letters of deleted share group offsets"
+            );
+        };
+        let coordinator = Self::new(Rc::clone(replicas), tiers, router, memory, on_discarded);
+        Rc::new(Self { retained_memory: offset_memory, ..coordinator })
+    }
+
+    /// Sends a request to the group's coordinator on this broker. The reply comes once its records are committed.
+    pub(crate) async fn request<R: TypedRequest>(
+        self: &Rc<Self>,
+        group: &str,
+        request: R,
+    ) -> Result<R::Reply, Unavailable> {
+        self.submit(group, request.into_request()).await.map(R::unwrap_reply)
+    }
+
+    /// Waits until none of these offsets has an uncommitted write (KIP-447).
+    pub(crate) async fn wait_until_stable(
+        self: &Rc<Self>,
+        group: &Arc<str>,
+        offsets: &OffsetsWanted,
+    ) -> Result<(), Unavailable> {
+        let (id, offsets) = (Arc::clone(group), offsets.clone());
+        let pending = self.on_runtime(group, move |runtime| {
+            runtime.settle(|groups| groups.is_stable(&id, &offsets))
+        });
+        committed(pending.await?).await
+    }
+
+    /// Starts a verified transactional offset commit on a partition of this shard. The future waits for replication.
+    pub(crate) fn commit_in_transaction(
+        &self,
+        id: PartitionId,
+        producer: ProducerEpoch,
+        request: &CommitRequest,
+    ) -> Result<BoxFuture<'static, Result<CommitReply, Unavailable>>, Unavailable> {
+        let pending = self.runtime(id)?.step(|groups, token, now| {
+            let effects = groups.commit_in_transaction(token, producer.id, request, now);
+            Effects { producer: Some(producer), ..effects.into() }
+        })?;
+        Ok(Box::pin(async { committed(pending).await.map(CommitRequest::unwrap_reply) }))
+    }
+
+    /// Runs an operation on a share group of this broker, and waits until its result is committed.
+    pub(crate) async fn share_step<T: Send + 'static>(
+        self: &Rc<Self>,
+        group: &str,
+        operation: impl FnOnce(&mut ShareStep<'_>) -> Result<T, ShareError> + Send + 'static,
+    ) -> Result<T, ShareError> {
+        // Share groups do not expire, so they leave a quarter of the budget to other groups.
+        let (id, may_grow) = (Arc::from(group), self.memory.free() > self.memory.total() / 4);
+        let result = async {
+            let started = self.on_runtime(group, move |runtime| {
+                let mut result = Err(ErrorCode::NotCoordinator.into());
+                let pending = runtime.step(|groups, token, now| {
+                    let effects;
+                    (result, effects) = groups.share_step(token, &id, now, |step| {
+                        step.may_grow = may_grow;
+                        operation(step)
+                    });
+                    effects.into()
+                })?;
+                Ok((result, pending))
+            });
+            let (result, pending) = started.await?;
+            committed(pending).await.map(|_| result)
+        };
+        let clock = &*self.replicas.node.world.clock;
+        within(clock, SHARE_WRITE_TIMEOUT, result).await.map_err(|error| error.code())?
+    }
+
     /// The share partitions with pending dead letters, of the groups in one partition. Empty while it is loading.
     pub(crate) fn archiving(&self, of: PartitionId) -> Vec<(Arc<str>, PartitionKey)> {
         let runtime = self.runtimes.borrow().get(&of).cloned();

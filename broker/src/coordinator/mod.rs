@@ -4,7 +4,7 @@
 //! that it leads. A new kind implements [`CoordinatorShard`], as `group` does.
 
 mod group;
-mod load;
+mod log;
 mod runtime;
 mod state_machine;
 mod transaction;
@@ -17,9 +17,11 @@ use std::time::Duration;
 
 use engine::TopicId;
 use engine::metadata::CONSUMER_OFFSETS;
+use tokio::sync::oneshot;
 use wire::ErrorCode;
 use world::Clock;
 
+use self::log::InternalPartition;
 use self::runtime::ActionHandler;
 use self::state_machine::CoordinatorShard;
 use crate::errors::KafkaCode;
@@ -27,10 +29,11 @@ use crate::ids::PartitionId;
 use crate::memory::Allowance;
 use crate::metadata::State;
 use crate::replica_manager::ReplicaManager;
+use crate::router::Router;
 use crate::tier::Tiers;
 
-pub(crate) use runtime::{CoordinatorRuntime, Term};
-pub(crate) use state_machine::Effects;
+pub(crate) use self::group::{GroupCoordinator, SHARE_WRITE_TIMEOUT};
+pub(crate) use self::runtime::{CoordinatorRuntime, Term};
 
 /// Why a group cannot be asked here and now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,6 +67,7 @@ impl KafkaCode for Unavailable {
 pub(crate) struct Coordinator<S: CoordinatorShard> {
     replicas: Rc<ReplicaManager>,
     tiers: Arc<Tiers>,
+    router: Router<Self>,
     /// The broker-wide memory budget of this kind of coordinator.
     pub(crate) memory: Allowance,
     /// The broker-wide budget for [`CoordinatorShard::retained_bytes`].
@@ -77,12 +81,14 @@ impl<S: CoordinatorShard> Coordinator<S> {
     pub(crate) fn new(
         replicas: Rc<ReplicaManager>,
         tiers: Arc<Tiers>,
+        router: Router<Self>,
         memory: Allowance,
         on_action: impl Fn(Term, S::Action) + 'static,
     ) -> Self {
         Self {
             replicas,
             tiers,
+            router,
             memory,
             retained_memory: Allowance::new(0),
             on_action: Rc::new(on_action),
@@ -90,9 +96,40 @@ impl<S: CoordinatorShard> Coordinator<S> {
         }
     }
 
-    /// Adds a budget for state that outlives its clients.
-    pub(crate) fn with_retained_memory(self, retained_memory: Allowance) -> Self {
-        Self { retained_memory, ..self }
+    /// Runs `work` on the runtime that coordinates `key`, on whichever shard owns it.
+    async fn on_runtime<R: Send + 'static>(
+        self: &Rc<Self>,
+        key: &str,
+        work: impl FnOnce(&CoordinatorRuntime<S>) -> Result<R, Unavailable> + Send + 'static,
+    ) -> Result<R, Unavailable> {
+        let id = partition_for(&self.replicas.node.state(), S::TOPIC, key)
+            .ok_or(Unavailable::NotCoordinator)?;
+        let result = self
+            .replicas
+            .call_owner(self, &self.router, id, move |owner| work(&*owner.runtime(id)?));
+        result.await.unwrap_or(Err(Unavailable::NotCoordinator))
+    }
+
+    /// Sends a request to the coordinator of `key` on this broker. The reply comes once its records are committed.
+    pub(crate) async fn submit(
+        self: &Rc<Self>,
+        key: &str,
+        request: S::Request,
+    ) -> Result<S::Reply, Unavailable>
+    where
+        S::Request: Send,
+        S::Reply: Send,
+    {
+        committed(self.on_runtime(key, move |runtime| runtime.ask(request)).await?).await
+    }
+
+    /// Runs an operation that writes no records on the coordinator of `key`. It works even while the log rejects writes.
+    pub(crate) async fn read<R: Send + 'static>(
+        self: &Rc<Self>,
+        key: &str,
+        read: impl FnOnce(&mut S) -> R + Send + 'static,
+    ) -> Result<R, Unavailable> {
+        self.on_runtime(key, move |runtime| runtime.look(read)).await
     }
 
     /// The runtime of one partition of the internal topic, if this broker leads that; it starts to load
@@ -120,9 +157,9 @@ impl<S: CoordinatorShard> Coordinator<S> {
         if is_leader {
             let mut runtimes = self.runtimes.borrow_mut();
             runtimes.entry(id).or_insert_with(|| {
+                let (replicas, tiers) = (Rc::clone(&self.replicas), Arc::clone(&self.tiers));
                 CoordinatorRuntime::start(
-                    &self.replicas,
-                    &self.tiers,
+                    Box::new(InternalPartition { replicas, tiers, id }),
                     &self.memory,
                     &self.retained_memory,
                     &self.on_action,
@@ -205,6 +242,13 @@ pub(crate) fn partition_for(state: &State, topic: &str, key: &str) -> Option<Par
 /// of a log that moves between the two.
 fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+}
+
+/// Waits for a runtime's reply.
+async fn committed<T>(
+    pending: oneshot::Receiver<Result<T, Unavailable>>,
+) -> Result<T, Unavailable> {
+    pending.await.unwrap_or(Err(Unavailable::NotCoordinator))
 }
 
 /// The answer, unless it takes longer than `limit`.

@@ -14,20 +14,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use engine::group::Token;
-use engine::log::admit::Origin;
+use engine::Token;
 use engine::{Now, Offset, TopicId};
 use tokio::sync::{Notify, oneshot};
 use wire::record::{BatchBuilder, Codec};
 use world::tasks::spawn_local;
 
+use super::Unavailable;
+use super::log::CoordinatorLog;
 use super::state_machine::{CoordinatorShard, Effects};
-use super::{Unavailable, load};
 use crate::ids::PartitionId;
 use crate::memory::{Allowance, Held};
-use crate::partition::{Acks, AppendOutcome, FetchWait, Refused};
-use crate::replica_manager::ReplicaManager;
-use crate::tier::Tiers;
+use crate::partition::{AppendOutcome, FetchWait};
 
 /// Pause before a log that could not be read or written is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -56,14 +54,13 @@ impl Term {
 /// The coordinator of one partition that this broker leads.
 pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     id: PartitionId,
-    replicas: Weak<ReplicaManager>,
-    tiers: Arc<Tiers>,
+    log: Box<dyn CoordinatorLog<S>>,
     memory: Allowance,
     retained_memory: Allowance,
     on_action: ActionHandler<S>,
     /// `None` while loading.
     active: RefCell<Option<Active<S>>>,
-    log: Cell<LoadState>,
+    load_state: Cell<LoadState>,
     /// Since when timers are paused because the log rejects writes.
     refused_since: Cell<Option<Duration>>,
     /// Deleted topics that the state machine has not processed yet.
@@ -107,8 +104,7 @@ struct Release {
 
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(super) fn start(
-        replicas: &Rc<ReplicaManager>,
-        tiers: &Arc<Tiers>,
+        log: Box<dyn CoordinatorLog<S>>,
         memory: &Allowance,
         retained_memory: &Allowance,
         on_action: &ActionHandler<S>,
@@ -116,13 +112,12 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     ) -> Rc<Self> {
         let runtime = Rc::new(Self {
             id,
-            replicas: Rc::downgrade(replicas),
-            tiers: Arc::clone(tiers),
+            log,
             memory: memory.clone(),
             retained_memory: retained_memory.clone(),
             on_action: Rc::clone(on_action),
             active: RefCell::new(None),
-            log: Cell::new(LoadState::Unread),
+            load_state: Cell::new(LoadState::Unread),
             refused_since: Cell::new(None),
             deleted: RefCell::default(),
             closed: Cell::new(false),
@@ -130,9 +125,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             releases_due: Notify::new(),
         });
         // Partitions are opened by their first request, which must not be refused for that.
-        if let Some(state) = load::empty(replicas, id) {
-            runtime.log.set(LoadState::Read);
-            runtime.activate(replicas, state);
+        if let Some(state) = runtime.log.empty_state() {
+            runtime.load_state.set(LoadState::Read);
+            runtime.activate(state);
         }
         spawn_local(Rc::clone(&runtime).run());
         spawn_local(Rc::clone(&runtime).release());
@@ -141,32 +136,20 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Whether it is about to read its log for the first time.
     pub(super) fn is_beginning(&self) -> bool {
-        self.log.get() == LoadState::Unread
+        self.load_state.get() == LoadState::Unread
     }
 
     /// Why it cannot be asked while it is not active.
     fn unavailable(&self) -> Unavailable {
-        match self.log.get() {
+        match self.load_state.get() {
             LoadState::Unread | LoadState::Read => Unavailable::Loading,
             LoadState::Unreadable => Unavailable::NotCoordinator,
         }
     }
 
     /// Whether the log would take records now.
-    fn check_log(&self, replicas: &Rc<ReplicaManager>) -> CoordinatorResult<()> {
-        let taken = replicas.takes_batches(self.id, Origin::Coordinator, Acks::All);
-        if taken.is_err() {
-            self.pause_timers(replicas.now());
-        }
-        taken.map_err(|refused| match refused {
-            Refused::NotEnoughReplicas { .. } => Unavailable::TooFewReplicas,
-            Refused::Append(_)
-            | Refused::Missing(_)
-            | Refused::StorageLimit { .. }
-            | Refused::Unverified(_)
-            | Refused::Unvalidated(_)
-            | Refused::Copy => Unavailable::NotCoordinator,
-        })
+    fn check_log(&self) -> CoordinatorResult<()> {
+        self.log.check_writable().inspect_err(|_| self.pause_timers(self.log.now()))
     }
 
     /// Pauses timers because a request was rejected for an unwritable log.
@@ -198,12 +181,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         &self,
         step: impl FnOnce(&mut S, Token, Now) -> Effects<S>,
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<S::Reply>>> {
-        let replicas = self.replicas.upgrade().ok_or(Unavailable::NotCoordinator)?;
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        self.check_log(&replicas)?;
-        let now = replicas.now();
-        active.state.on_metadata(&replicas.node.state());
+        self.check_log()?;
+        let now = self.log.now();
+        active.state.on_metadata(&self.log.metadata());
         self.resume_timers(&mut active.state, now);
         let token = Token(active.next_token);
         active.next_token += 1;
@@ -212,7 +194,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.warn_if_memory_is_low(active, now);
         active.state.on_retained_memory(self.retained_memory.used(), self.retained_memory.total());
         let effects = step(&mut active.state, token, now);
-        self.execute(&replicas, active, effects);
+        self.execute(active, effects);
         Ok(told)
     }
 
@@ -222,12 +204,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         marker: BytesMut,
         apply: impl FnOnce(&mut S),
     ) -> CoordinatorResult<oneshot::Receiver<CoordinatorResult<()>>> {
-        let replicas = self.replicas.upgrade().ok_or(Unavailable::NotCoordinator)?;
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
-        self.check_log(&replicas)?;
+        self.check_log()?;
         apply(&mut active.state);
-        let committed = replicas.route_append(self.id, marker, Origin::Coordinator, Acks::All);
+        let committed = self.log.append(marker);
         let (sender, receiver) = oneshot::channel();
         let send = Box::new(move |result| {
             let _ = sender.send(result);
@@ -236,14 +217,12 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         Ok(receiver)
     }
 
-    /// Runs an operation that writes no records, and so needs no commit.
+    /// Runs an operation that writes no records and so needs no commit, such as a read or a heartbeat.
     pub(crate) fn look<R>(&self, look: impl FnOnce(&mut S) -> R) -> CoordinatorResult<R> {
         let mut active = self.active.borrow_mut();
         let active = active.as_mut().ok_or_else(|| self.unavailable())?;
         let before = active.state.deadline();
-        if let Some(replicas) = self.replicas.upgrade() {
-            active.state.on_metadata(&replicas.node.state());
-        }
+        active.state.on_metadata(&self.log.metadata());
         let seen = look(&mut active.state);
         if active.state.deadline() != before {
             self.wakeup.notify_one();
@@ -300,31 +279,22 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Appends the records as one batch, and queues the replies behind it.
-    fn execute(&self, replicas: &Rc<ReplicaManager>, active: &mut Active<S>, effects: Effects<S>) {
+    fn execute(&self, active: &mut Active<S>, effects: Effects<S>) {
         active.held.keep(active.state.memory_bytes());
         active.retained.keep(active.state.retained_bytes());
-        for (group, count) in active.state.take_discarded() {
-            replicas.counts().share.discarded.add(count);
-            tracing::warn!(
-                ?group,
-                count,
-                "discarded pending dead letters of deleted share group offsets"
-            );
-        }
-        let Effects { records, replies, actions, producer } = effects;
+        let Effects { records, replies, mut actions, producer } = effects;
+        actions.extend(active.state.take_actions());
         let committed = (!records.is_empty()).then(|| {
             let mut batch = BatchBuilder::new(Codec::None);
             if let Some(producer) = producer {
                 batch = batch.producer(producer.id, producer.epoch, -1);
                 batch.transactional = true;
             }
-            let timestamp = replicas.now().wall_ms;
+            let timestamp = self.log.now().wall_ms;
             for record in records {
                 batch.push(&S::encode(record, timestamp));
             }
-            let (tell, told) = oneshot::channel();
-            replicas.append(self.id, batch.finish(), Origin::Coordinator, Acks::All, tell);
-            told
+            self.log.append(batch.finish())
         });
         if committed.is_some() || !replies.is_empty() || !actions.is_empty() {
             let term = Term { partition: self.id, alive: Rc::downgrade(&active.alive) };
@@ -421,34 +391,33 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     /// Loads the state and runs its timers. Starts over after a failure.
     async fn run(self: Rc<Self>) {
         while !self.closed.get() {
-            let Some(replicas) = self.replicas.upgrade() else { return };
             let is_active = self.active.borrow().is_some();
-            let loaded = if is_active { Ok(()) } else { self.load(&replicas).await };
+            let loaded = if is_active { Ok(()) } else { self.load().await };
             match loaded {
                 Ok(()) if self.closed.get() => return,
-                Ok(()) => self.run_timers(&replicas).await,
+                Ok(()) => self.run_timers().await,
                 Err(error) => {
                     let partition = format!("{}-{}", S::TOPIC, self.id.index);
                     tracing::error!(%partition, error, "cannot load {}s", S::NOUN);
                 }
             }
-            replicas.node.world.clock.sleep(RETRY_PAUSE).await;
+            self.log.clock().sleep(RETRY_PAUSE).await;
         }
     }
 
     /// Replays the log and starts serving.
-    async fn load(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) -> Result<(), String> {
-        let loaded = load::replay_log(replicas, &self.tiers, self.id).await;
-        self.log.set(if loaded.is_ok() { LoadState::Read } else { LoadState::Unreadable });
+    async fn load(self: &Rc<Self>) -> Result<(), String> {
+        let loaded = self.log.replay().await;
+        self.load_state.set(if loaded.is_ok() { LoadState::Read } else { LoadState::Unreadable });
         let (state, end) = loaded?;
-        self.until_committed(replicas, end).await;
-        self.activate(replicas, state);
+        self.until_committed(end).await;
+        self.activate(state);
         Ok(())
     }
 
-    fn activate(self: &Rc<Self>, replicas: &Rc<ReplicaManager>, mut state: S) {
-        state.on_metadata(&replicas.node.state());
-        let effects = state.on_loaded(replicas.now());
+    fn activate(self: &Rc<Self>, mut state: S) {
+        state.on_metadata(&self.log.metadata());
+        let effects = state.on_loaded(self.log.now());
         let mut active = Active {
             state,
             held: self.memory.hold(0),
@@ -459,7 +428,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             open: BTreeMap::new(),
             releases: VecDeque::new(),
         };
-        self.execute(replicas, &mut active, effects);
+        self.execute(&mut active, effects);
         if !self.closed.get() {
             *self.active.borrow_mut() = Some(active);
             self.releases_due.notify_one();
@@ -468,21 +437,15 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Whether the last attempt to read the log failed.
     pub(super) fn is_unreadable(&self) -> bool {
-        self.log.get() == LoadState::Unreadable
+        self.load_state.get() == LoadState::Unreadable
     }
 
     /// Waits for the high watermark, because replayed records may be lost until they are committed.
-    async fn until_committed(&self, replicas: &Rc<ReplicaManager>, end: Offset) {
+    async fn until_committed(&self, end: Offset) {
         while !self.closed.get() {
             let wait = FetchWait::new(1);
-            {
-                // A partition that is gone is another's, who closes this.
-                let Ok(partition) = replicas.partition(self.id) else { return };
-                let mut partition = partition.borrow_mut();
-                if partition.log.state().high_watermark() >= end {
-                    return;
-                }
-                partition.readers.watch(&wait);
+            if !self.log.watch_commit(end, &wait) {
+                return;
             }
             tokio::select! {
                 biased;
@@ -493,53 +456,57 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Runs timers, expiry and topic deletions until the state is dropped.
-    async fn run_timers(self: &Rc<Self>, replicas: &Rc<ReplicaManager>) {
-        let clock = &replicas.node.world.clock;
-        let expiry_interval = || S::expiry_interval(&replicas.node.state().settings.broker);
-        let mut expire_at = replicas.now().after(expiry_interval());
+    async fn run_timers(self: &Rc<Self>) {
+        let clock = self.log.clock();
+        let expiry_interval = || S::expiry_interval(&self.log.metadata().settings.broker);
+        let mut expire_at = self.log.now().after(expiry_interval());
         loop {
             let deadline = match &*self.active.borrow() {
                 Some(active) => active.state.deadline(),
                 None => return,
             };
             // The interval may have been lowered.
-            expire_at = expire_at.min(replicas.now().after(expiry_interval()));
+            expire_at = expire_at.min(self.log.now().after(expiry_interval()));
             let wake_at = deadline.map_or(expire_at, |deadline| deadline.min(expire_at));
             tokio::select! {
                 biased;
                 () = self.wakeup.notified() => {}
-                () = clock.sleep_until(wake_at.min(replicas.now().after(SETTINGS_INTERVAL))) => {}
+                () = clock.sleep_until(wake_at.min(self.log.now().after(SETTINGS_INTERVAL))) => {}
             }
-            let now = replicas.now();
+            let now = self.log.now();
             let is_due = now.tick >= wake_at || !self.deleted.borrow().is_empty();
             if !is_due && self.refused_since.get().is_none() {
                 continue;
             }
-            if self.check_log(replicas).is_err() {
+            if self.check_log().is_err() {
                 clock.sleep(RETRY_PAUSE).await;
                 self.wakeup.notify_one();
                 continue;
             }
             let mut active = self.active.borrow_mut();
             let Some(active) = active.as_mut() else { return };
-            active.state.on_metadata(&replicas.node.state());
+            active.state.on_metadata(&self.log.metadata());
             self.resume_timers(&mut active.state, now);
             let deleted = self.deleted.take();
             let mut more = !deleted.is_empty();
             while more {
                 let (effects, rest) = active.state.on_topics_deleted(&deleted);
-                self.execute(replicas, active, effects);
+                self.execute(active, effects);
                 more = rest;
             }
             if active.state.deadline().is_some_and(|deadline| deadline <= now.tick) {
                 let effects = active.state.on_tick(now);
-                self.execute(replicas, active, effects);
+                self.execute(active, effects);
             }
             if expire_at <= now.tick {
                 let (effects, more) = active.state.remove_expired(now);
-                self.execute(replicas, active, effects);
+                self.execute(active, effects);
                 expire_at = if more { now.tick } else { now.after(expiry_interval()) };
             }
         }
     }
 }
+
+#[cfg(test)]
+#[path = "runtime_test.rs"]
+mod tests;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::BrokerConfig;
-use engine::group::Token;
+use engine::ProducerEpoch;
+use engine::Token;
 use engine::log::LogConfig;
-use engine::txn::ProducerEpoch;
 use engine::{Now, TopicId};
 use wire::record::{NewRecord, Record};
 
@@ -74,8 +74,8 @@ pub(crate) trait CoordinatorShard: Sized + 'static {
     fn retained_bytes(&self) -> usize {
         0
     }
-    /// The pending dead letters that were deleted since the last call, by group.
-    fn take_discarded(&mut self) -> Vec<(Arc<str>, u64)> {
+    /// Takes the actions of the last step that are not part of its [`Effects`].
+    fn take_actions(&mut self) -> Vec<Self::Action> {
         Vec::new()
     }
     /// Provides the usage of that budget before each request.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::BrokerConfig;
-use engine::group::Token;
+use engine::Token;
 use engine::log::LogConfig;
 use engine::metadata::TRANSACTION_STATE;
 use engine::txn::{self, Markers, RecordError, Reply, Request, Transactions, TxnConfig};

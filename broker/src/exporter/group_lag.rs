@@ -141,10 +141,10 @@ async fn progress(exporter: &Exporter) -> (Vec<Progress>, u64) {
     let mut all = Vec::new();
     for index in 0..exporter.shards.len() {
         let shard = exporter.shards.shard(index);
-        let partitions = shard.call(|shard| shard.coordinator.partitions()).await;
+        let partitions = shard.call(|shard| shard.groups.partitions()).await;
         // One after the other: whoever is served there has a turn in between.
         for id in partitions.unwrap_or_default() {
-            let some = shard.call(move |shard| shard.coordinator.progress(id)).await;
+            let some = shard.call(move |shard| shard.groups.progress(id)).await;
             all.extend(some.unwrap_or_default());
         }
     }

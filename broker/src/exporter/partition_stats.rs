@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use engine::tier::overdue_ms;
 use engine::{Now, Offset, TopicPartition};
 
-use crate::partition::{Partition, Role};
+use crate::partition::{Partition, UploadBacklog};
 use crate::replica_manager::ReplicaManager;
-use crate::tier;
 
 /// What is led here, added up.
 #[derive(Debug, Default)]
@@ -21,7 +19,7 @@ pub(super) struct PartitionStats {
     /// Logs in which a read found a corrupt batch.
     pub(super) damaged_logs: Vec<TopicPartition>,
     /// What is yet to be copied to the bucket.
-    pub(super) backlog: Backlog,
+    pub(super) backlog: UploadBacklog,
     pub(super) transactions: Vec<OpenTransaction>,
 }
 
@@ -42,17 +40,6 @@ pub(super) struct Logs {
     pub(super) end: Offset,
 }
 
-/// Segments that only disks have, of topics that go to the bucket.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backlog {
-    pub(super) bytes: u64,
-    pub(super) segments: usize,
-    /// When the first record of them was written.
-    pub(super) since_ms: Option<i64>,
-    /// For how many milliseconds one of them should have been there by now, by its topic's settings.
-    pub(super) overdue_ms: i64,
-}
-
 impl PartitionStats {
     /// Looks at all that is open.
     pub(super) fn of(replicas: &ReplicaManager) -> Self {
@@ -68,30 +55,23 @@ impl PartitionStats {
         if partition.has_corrupt_batch() {
             self.damaged_logs.push(partition.name().clone());
         }
-        let Role::Leader(progress) = &partition.role else { return };
-        let log = &partition.log;
-        let (start, end) = (log.state().start(), log.state().end());
-        self.replica_lag = self.replica_lag.max(progress.lag(end));
-        let (bytes, segments) = (log.size_bytes(), log.segment_count());
-        let logs = Logs { bytes, segments, start, end };
-        self.topics.entry(partition.counted_as).or_default().add(logs);
-        if let Some((_, producer_id)) = log.producers().open_transactions().next()
-            && let Some(producer) = log.producers().get(producer_id)
+        let Some(stats) = partition.leader_stats() else { return };
+        let (offsets, producers) = (partition.offsets(), partition.producers());
+        self.replica_lag = self.replica_lag.max(stats.replica_lag);
+        let logs = Logs {
+            bytes: stats.bytes,
+            segments: stats.segments,
+            start: offsets.start,
+            end: offsets.end,
+        };
+        self.topics.entry(partition.topic_counters()).or_default().add(logs);
+        if let Some((_, producer_id)) = producers.open_transactions().next()
+            && let Some(producer) = producers.get(producer_id)
         {
             let (partition, idle_ms) = (partition.name().clone(), now.wall_ms - producer.seen_ms);
             self.transactions.push(OpenTransaction { partition, producer_id, idle_ms });
         }
-        if tier::copies(partition) {
-            let since_ms = log.here_alone_since_ms();
-            let open_max_ms = partition.settings.copy_lag_max_ms;
-            let late = |since_ms| overdue_ms(since_ms, open_max_ms, log.config(), now.wall_ms);
-            self.backlog.add(Backlog {
-                bytes: log.untiered_bytes(),
-                segments: log.untiered_count(),
-                since_ms,
-                overdue_ms: since_ms.map_or(0, late),
-            });
-        }
+        self.backlog.add(partition.upload_backlog(now).unwrap_or_default());
     }
 
     /// Takes in what another shard has.
@@ -113,14 +93,5 @@ impl Logs {
         self.segments += other.segments;
         self.start += other.start;
         self.end += other.end;
-    }
-}
-
-impl Backlog {
-    fn add(&mut self, other: Self) {
-        self.bytes += other.bytes;
-        self.segments += other.segments;
-        self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
-        self.overdue_ms = self.overdue_ms.max(other.overdue_ms);
     }
 }

@@ -16,7 +16,7 @@ use super::rows::SECTIONS;
 use crate::metadata::State;
 use crate::metrics::{Metrics, OTHERS};
 use crate::quorum::Progress;
-use crate::shard::share::ShareStats;
+use crate::share::ShareStats;
 
 /// What there is to tell at one moment.
 pub(super) struct Scrape {

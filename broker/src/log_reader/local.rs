@@ -3,14 +3,14 @@
 use std::rc::Rc;
 
 use engine::{LeaderEpoch, Now};
-use storage::{Read, ReadError, ReadRequest};
+use storage::{ReadError, ReadRequest};
 use wire::ErrorCode;
 
-use super::reader::{Reader, far_refusal, is_readable_follower, nearest, refusal};
+use super::reader::{Reader, far_refusal, is_readable_follower, nearest, refusal, stale_epoch};
 use super::{LogReadResult, PartitionRead};
 use crate::errors::KafkaCode;
 use crate::metrics::ReadFrom;
-use crate::partition::View;
+use crate::partition::Location;
 use crate::replica_manager::ReplicaManager;
 
 /// So much is read from files before the owner does something else, though the page cache has it: a consumer that catches
@@ -77,17 +77,22 @@ fn read_one(
         Reader::Debugging => is_readable_follower(&partition),
         _ => reader.rack().is_some() && partition.serves_far_readers(),
     };
-    let refusal = if is_far { far_refusal } else { refusal };
-    if let Some(code) = refusal(replicas, &partition, wanted.current_leader_epoch) {
+    let error = match reader {
+        Reader::Loader { .. } if !partition.is_leader() => Some(ErrorCode::NotLeaderOrFollower),
+        Reader::Loader { leader_epoch, .. } => stale_epoch(*leader_epoch, partition.leader_epoch()),
+        _ if is_far => far_refusal(replicas, &partition, wanted.current_leader_epoch),
+        _ => refusal(replicas, &partition, wanted.current_leader_epoch),
+    };
+    if let Some(code) = error {
         return LogReadResult::refused(*slot, code);
     }
     if let Reader::Replica { id, news, .. } = reader {
-        if !partition.settings.place.replicas.contains(id) {
+        if !partition.assignment().replicas.contains(id) {
             // It will hear from the metadata that it is none.
             return LogReadResult::refused(*slot, ErrorCode::NotLeaderOrFollower);
         }
         // Before anything is read: what comes later is news.
-        partition.followers.add(news);
+        partition.watch_session(news);
     }
     // An earlier leader may have told later marks, and what consumers were told never goes back (KIP-207 says so of
     // ListOffsets). So they are told none until the followers have asked once, or enough are in sync again. What is
@@ -95,11 +100,11 @@ fn read_one(
     let tells_marks = reader.is_replica() || is_far || partition.knows_watermark();
     let told = |mark: i64| if tells_marks { mark } else { -1 };
     if let Some(nearest) = nearest(replicas, &partition, wanted, reader) {
-        let (log, last_stable) = (partition.log.state(), partition.log.last_stable_offset());
+        let offsets = partition.offsets();
         return LogReadResult {
-            high_watermark: told(log.high_watermark()),
-            log_start: log.start(),
-            last_stable: told(last_stable),
+            high_watermark: told(offsets.high_watermark),
+            log_start: offsets.start,
+            last_stable: told(offsets.last_stable),
             nearest: Some(nearest),
             ..LogReadResult::refused(*slot, ErrorCode::None)
         };
@@ -109,7 +114,7 @@ fn read_one(
         Reader::Replica { id, .. } if partition.sends_slowly_to(*id) => {
             Some(replicas.throttles.leader.ask(&replicas.node))
         }
-        Reader::Replica { .. } | Reader::Consumer { .. } | Reader::Debugging => None,
+        _ => None,
     };
     let (max_bytes, at_least_one) = match slowly {
         None => (max_bytes, at_least_one),
@@ -119,24 +124,21 @@ fn read_one(
         Some(Err(_)) => (0, false),
     };
     let outcome = partition.read(wanted.fetch_offset, max_bytes, at_least_one, reader.view(), now);
-    let end = match reader.view() {
-        View::Stable => outcome.last_stable,
-        View::Committed | View::All => outcome.visible,
-    };
+    let offsets = outcome.offsets;
     let mut found = LogReadResult {
-        high_watermark: told(outcome.high_watermark),
-        last_stable: told(outcome.last_stable),
-        log_start: outcome.log_start,
-        visible: outcome.visible,
-        readable: wanted.fetch_offset..end,
+        high_watermark: told(offsets.high_watermark),
+        last_stable: told(offsets.last_stable),
+        log_start: offsets.start,
+        visible: offsets.watched(reader.view()),
+        readable: wanted.fetch_offset..offsets.limit(reader.view()),
         is_first: at_least_one,
         id: Some(*id),
         aborted: outcome.aborted,
         slowly: slowly.map(|asked| asked.map(|_| ())),
-        counted_as: partition.counted_as,
+        counted_as: partition.topic_counters(),
         ..LogReadResult::refused(*slot, ErrorCode::None)
     };
-    if is_far && outcome.result.is_ok() && wanted.fetch_offset > outcome.high_watermark {
+    if is_far && outcome.result.is_ok() && wanted.fetch_offset > offsets.high_watermark {
         // The leader may have told that it is committed; here that is not known yet.
         found.error = ErrorCode::OffsetNotAvailable.number();
         found.passes = true;
@@ -145,9 +147,9 @@ fn read_one(
     // What a follower lacks, it may just not have yet.
     if wanted.last_fetched_epoch >= 0 && !is_far {
         let asked = LeaderEpoch(wanted.last_fetched_epoch);
-        found.diverging = match partition.log.end_offset_for_epoch(asked) {
+        found.diverging = match partition.end_offset_for_epoch(asked) {
             Some((epoch, end)) if epoch < asked || end < wanted.fetch_offset => Some((epoch, end)),
-            None if !reader.is_replica() && asked > partition.settings.place.leader_epoch => {
+            None if !reader.is_replica() && asked > partition.leader_epoch() => {
                 return LogReadResult::refused(*slot, ErrorCode::OffsetOutOfRange);
             }
             Some(_) | None => None,
@@ -166,13 +168,13 @@ fn read_one(
             partition.fetched_by((*id, *epoch), wanted, may_join, replicas.now());
         }
         // What this very request has let move: the follower learns it one round earlier.
-        found.high_watermark = partition.log.state().high_watermark();
-        let has_all = wanted.fetch_offset == partition.log.state().end();
+        found.high_watermark = partition.offsets().high_watermark;
+        let has_all = wanted.fetch_offset == offsets.end;
         found.is_quiet = has_all && partition.is_in_sync(*id);
     }
     match outcome.result {
-        Ok(Read::Memory(pieces)) => found.take(replicas, *id, Ok(pieces)),
-        Ok(Read::File(mut file)) => {
+        Ok(Location::Memory(pieces)) => found.take(replicas, *id, Ok(pieces)),
+        Ok(Location::File(mut file)) => {
             if let Some(range) = zero_copy_min.and_then(|min| file.verified_range(min)) {
                 found.take_range(range);
             } else {
@@ -186,15 +188,14 @@ fn read_one(
             }
         }
         // A follower begins behind it.
-        Ok(Read::Bucket) if reader.is_replica() => {
+        Ok(Location::Remote(_)) if reader.is_replica() => {
             found.error = ErrorCode::OffsetMovedToTieredStorage.number();
         }
-        Ok(Read::Bucket) => {
+        Ok(Location::Remote(tier)) => {
             let (from, limit) = (wanted.fetch_offset, i64::MAX);
             let request = ReadRequest { from, limit, max_bytes, at_least_one };
             let wants = max_bytes > 0 || at_least_one;
-            found.tiered = partition.settings.tier.filter(|_| wants).map(|tier| (tier, request));
-            found.aborted = None;
+            found.tiered = tier.filter(|_| wants).map(|tier| (tier, request));
             // Its turn comes when the bucket gives something.
             found.is_first &= found.tiered.is_none();
         }

@@ -9,9 +9,11 @@ mod result;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use engine::Offset;
 use engine::session::Wanted;
 use futures_util::future::join_all;
 use storage::ReadRequest;
+use wire::ErrorCode;
 use world::tasks::Turns;
 
 use self::empty_batches::has_only_empty_batches;
@@ -72,9 +74,28 @@ impl LogReader<'_> {
             Some(read) => found.extend(read),
             None => self.read_round(asks, found, max_bytes, zero_copy_min).await,
         }
-        if !self.reader.is_replica() {
+        if matches!(self.reader, Reader::Consumer { .. } | Reader::Debugging) {
             self.skip_empty_segments(asks, found, max_bytes).await;
         }
+    }
+
+    /// Reads at least one batch of a single partition, unless it has none or a consumer has to wait for remote storage.
+    pub(crate) async fn read_partition(
+        &self,
+        id: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> LogReadResult {
+        let wanted = Wanted {
+            fetch_offset: from,
+            max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            log_start_offset: -1,
+        };
+        let mut results = Vec::new();
+        self.read(&[PartitionRead { slot: 0, id, wanted }], &mut results, max_bytes, None).await;
+        results.pop().unwrap_or_else(|| LogReadResult::refused(0, ErrorCode::NotLeaderOrFollower))
     }
 
     /// Asks all owners concurrently if the budget covers every partition. Returns `None` if they have to take turns,
@@ -162,7 +183,11 @@ impl LogReader<'_> {
                     continue;
                 }
                 let request = ReadRequest { max_bytes, at_least_one, ..request };
-                one.read_tiered(self.replicas, self.tiers, id, (tier, request)).await;
+                let read = match self.reader {
+                    Reader::Loader { .. } => self.tiers.read(id, tier, request).await,
+                    _ => self.tiers.fetch(id, tier, request).await,
+                };
+                one.take_remote(self.replicas, self.tiers, id, read);
                 loads += usize::from(one.load.is_some());
                 budget = budget.saturating_sub(one.bytes);
                 nothing_yet &= one.bytes == 0;
@@ -230,7 +255,7 @@ impl LogReader<'_> {
 
         wait: &Arc<FetchWait>,
     ) {
-        let is_replica = self.reader.is_replica();
+        let view = self.reader.view();
         let shards = self.replicas.router.len();
         let mut seen = vec![-1; asks.last().map_or(0, |ask| ask.slot + 1)];
         for one in found {
@@ -255,16 +280,10 @@ impl LogReader<'_> {
                         continue;
                     };
                     let mut partition = partition.borrow_mut();
-                    let log = partition.log.state();
-                    let (visible, waiting) = if is_replica {
-                        (log.end(), &mut partition.copiers)
-                    } else {
-                        (log.high_watermark(), &mut partition.readers)
-                    };
-                    if visible > seen {
+                    if partition.offsets().watched(view) > seen {
                         wait.wake();
                     } else {
-                        waiting.watch_slot(&wait, slot);
+                        partition.watch(view, &wait, slot);
                     }
                 }
             };

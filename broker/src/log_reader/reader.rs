@@ -19,6 +19,12 @@ pub(crate) enum Reader {
     },
     /// A tool that compares replicas (replica id -2). Any replica serves it the records that it knows to be committed.
     Debugging,
+    /// The broker itself, rebuilding state from an internal topic. It needs no leader lease, and waits for remote storage.
+    Loader {
+        view: View,
+        /// The read fails in any other epoch, unless this is -1.
+        leader_epoch: i32,
+    },
     /// A follower, and the epoch of its registration.
     Replica {
         id: BrokerId,
@@ -34,6 +40,7 @@ impl Reader {
             Self::Consumer { committed: false, .. } | Self::Debugging => View::Committed,
             Self::Consumer { committed: true, .. } => View::Stable,
             Self::Replica { .. } => View::All,
+            Self::Loader { view, .. } => *view,
         }
     }
 
@@ -43,14 +50,14 @@ impl Reader {
 
     pub(crate) fn replica(&self) -> Option<BrokerId> {
         match self {
-            Self::Consumer { .. } | Self::Debugging => None,
+            Self::Consumer { .. } | Self::Debugging | Self::Loader { .. } => None,
             Self::Replica { id, .. } => Some(*id),
         }
     }
 
     pub(crate) fn news(&self) -> Option<&Arc<DirtyPartitions>> {
         match self {
-            Self::Consumer { .. } | Self::Debugging => None,
+            Self::Consumer { .. } | Self::Debugging | Self::Loader { .. } => None,
             Self::Replica { news, .. } => Some(news),
         }
     }
@@ -59,7 +66,7 @@ impl Reader {
     pub(crate) fn rack(&self) -> Option<&str> {
         match self {
             Self::Consumer { rack, .. } => rack.as_deref(),
-            Self::Replica { .. } | Self::Debugging => None,
+            Self::Replica { .. } | Self::Debugging | Self::Loader { .. } => None,
         }
     }
 }
@@ -69,7 +76,7 @@ pub(crate) const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// Whether [`Reader::Debugging`] reads this replica as a follower.
 pub(crate) fn is_readable_follower(partition: &Partition) -> bool {
-    !partition.is_leader() && !partition.log.is_truncating()
+    !partition.is_leader() && !partition.is_truncating()
 }
 
 /// Why this broker does not answer for the partition, if it does not.
@@ -78,7 +85,7 @@ pub(crate) fn refusal(
     partition: &Partition,
     asked_epoch: i32,
 ) -> Option<ErrorCode> {
-    let epoch = partition.settings.place.leader_epoch;
+    let epoch = partition.leader_epoch();
     stale_epoch(asked_epoch, epoch).or_else(|| {
         let leads = partition.is_leader() && replicas.membership.may_lead(replicas.now());
         (!leads).then_some(ErrorCode::NotLeaderOrFollower)
@@ -96,7 +103,7 @@ pub(crate) fn far_refusal(
     if !replicas.membership.may_lead(replicas.now()) {
         return Some(ErrorCode::NotLeaderOrFollower);
     }
-    stale_epoch(asked_epoch, partition.settings.place.leader_epoch)
+    stale_epoch(asked_epoch, partition.leader_epoch())
 }
 
 /// The follower that a consumer should rather ask.
@@ -113,7 +120,7 @@ pub(crate) fn nearest(
 }
 
 /// The client's idea of the leader epoch against ours (KIP-320).
-fn stale_epoch(asked: i32, current: LeaderEpoch) -> Option<ErrorCode> {
+pub(super) fn stale_epoch(asked: i32, current: LeaderEpoch) -> Option<ErrorCode> {
     match asked {
         ..0 => None,
         asked if asked < current.0 => Some(ErrorCode::FencedLeaderEpoch),

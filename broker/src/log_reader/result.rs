@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::log::compact::{Aborted, Aborts};
 use engine::session::Outcome;
 use engine::tier::Tier;
 use engine::{BrokerId, LeaderEpoch};
@@ -49,7 +50,7 @@ pub(crate) struct LogReadResult {
     pub(crate) bytes: usize,
     /// Where they were.
     pub(crate) from: ReadFrom,
-    /// [`Partition::counted_as`](crate::partition::Partition::counted_as).
+    /// The index of its topic's counters.
     pub(crate) counted_as: usize,
     /// Where the records are, if the disk has to be waited for.
     pub(crate) cold: Option<Box<FileRead>>,
@@ -60,9 +61,9 @@ pub(crate) struct LogReadResult {
     pub(crate) diverging: Option<(LeaderEpoch, i64)>,
     /// Who should rather be asked.
     pub(crate) nearest: Option<BrokerId>,
-    pub(crate) aborted: Option<AbortedSearch>,
+    pub(super) aborted: Option<AbortedSearch>,
     /// Those that are known already.
-    pub(crate) known_aborted: Vec<storage::AbortedTransaction>,
+    pub(super) known_aborted: Vec<storage::AbortedTransaction>,
     /// What the follower gets is throttled, and when it may get more, if nothing now.
     pub(crate) slowly: Option<Result<(), Duration>>,
     /// The follower has everything, and is in sync: it need not be looked at before there is more.
@@ -186,16 +187,16 @@ impl LogReadResult {
         self.take(replicas, id, read);
     }
 
-    /// Reads what is here of the bucket. All of it is committed, and stable.
-    pub(crate) async fn read_tiered(
+    /// Takes the result of a remote read. Remote records are committed and stable.
+    pub(super) fn take_remote(
         &mut self,
         replicas: &ReplicaManager,
-        tiers: &Arc<Tiers>,
+        tiers: &Tiers,
         id: PartitionId,
-        (tier, request): (Tier, ReadRequest),
+        read: Result<tier::Found, Unread>,
     ) {
         self.from = ReadFrom::Bucket;
-        match tiers.fetch(id, tier, request).await {
+        match read {
             Ok(tier::Found { pieces, aborted }) => {
                 self.take(replicas, id, Ok(pieces));
                 self.known_aborted = aborted;
@@ -229,6 +230,52 @@ impl LogReadResult {
         }
     }
 
+    /// Returns the error of the read, if it had one.
+    pub(crate) fn check(&self) -> Result<(), ErrorCode> {
+        match ErrorCode::from_number(self.error).unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None => Ok(()),
+            code => Err(code),
+        }
+    }
+
+    /// Takes the aborted transactions that overlap the records, reading the transaction index if needed.
+    async fn aborted_transactions(
+        &mut self,
+        replicas: &ReplicaManager,
+    ) -> Result<Vec<storage::AbortedTransaction>, ErrorCode> {
+        let Some(search) = self.aborted.take().filter(|_| self.bytes > 0) else {
+            return Ok(std::mem::take(&mut self.known_aborted));
+        };
+        let search = search.up_to(self.next());
+        let result = if search.is_in_memory() {
+            search.run()
+        } else {
+            blocking(&*replicas.node.world.tasks, Pool::Read, move || search.run()).await
+        };
+        result.map_err(|error| {
+            if self.id.is_some_and(|id| replicas.read_failed(id, &error)) {
+                tracing::error!(%error, "cannot read a transaction index");
+            }
+            // The records are intact, so the consumer should retry.
+            error.damaged_from().map_or(error.code(), |_| ErrorCode::KafkaStorageError)
+        })
+    }
+
+    /// Like [`Self::aborted_transactions`], for a reader that skips the aborted batches itself.
+    pub(crate) async fn aborted_batches(
+        &mut self,
+        replicas: &ReplicaManager,
+    ) -> Result<Aborts, ErrorCode> {
+        let all = self.aborted_transactions(replicas).await?.into_iter();
+        Ok(all
+            .map(|it| Aborted {
+                producer_id: it.producer_id,
+                first: it.first_offset,
+                last: it.last_offset,
+            })
+            .collect())
+    }
+
     /// The answer, with the aborted transactions for who wants only what is committed.
     pub(crate) async fn describe(
         mut self,
@@ -236,30 +283,12 @@ impl LogReadResult {
         index: i32,
         committed: bool,
     ) -> PartitionData {
-        let aborted = match self.aborted.take().filter(|_| self.bytes > 0) {
-            Some(search) => {
-                let search = search.up_to(self.next());
-                let found = if search.is_in_memory() {
-                    search.run()
-                } else {
-                    blocking(&*replicas.node.world.tasks, Pool::Read, move || search.run()).await
-                };
-                found.unwrap_or_else(|error| {
-                    if self.id.is_some_and(|id| replicas.read_failed(id, &error)) {
-                        tracing::error!(%error, "cannot read a transaction index");
-                    }
-                    // Without them, the consumer would take what was aborted for committed.
-                    self.records = Records::EMPTY;
-                    // The records are intact, so the consumer should retry.
-                    self.error = error
-                        .damaged_from()
-                        .map_or(error.code(), |_| ErrorCode::KafkaStorageError)
-                        .number();
-                    Vec::new()
-                })
-            }
-            None => std::mem::take(&mut self.known_aborted),
-        };
+        let aborted = self.aborted_transactions(replicas).await.unwrap_or_else(|code| {
+            // Without them, the consumer would take what was aborted for committed.
+            self.records = Records::EMPTY;
+            self.error = code.number();
+            Vec::new()
+        });
         let mut partition = PartitionData {
             partition_index: index,
             error_code: self.error,

@@ -5,10 +5,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::Offset;
 use storage::{FlushError, FlushJob, FlushTicket};
+use tokio::sync::Notify;
 use world::tasks::{Pool, Turns, blocking, spawn_local};
 
-use super::PartitionRef;
+use super::{Partition, PartitionRef};
 use crate::log_manager::LogManager;
 
 /// So many logs are flushed in one go; fewer each by itself, with no more of the volume than is theirs.
@@ -20,6 +22,40 @@ const FLUSHES_AT_ONCE: u32 = 64;
 /// What a flush that found no room waits before it is tried again.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
 
+/// The jobs that run on a partition's files.
+#[derive(Default)]
+pub(super) struct Jobs {
+    /// A flush or a truncation is running.
+    pub(super) is_flushing: bool,
+    /// The number of running jobs that delete or replace segments.
+    pub(super) removing: u32,
+    /// A timer will start a flush, for `flush.ms`.
+    pub(super) is_flush_scheduled: bool,
+    /// A follower waits until all records below this offset are on disk.
+    flush_awaited: Offset,
+    /// Notified whenever a job ends.
+    pub(super) done: Rc<Notify>,
+}
+
+impl Jobs {
+    pub(super) fn flush_ended(&mut self) {
+        self.is_flushing = false;
+        self.done.notify_waiters();
+    }
+}
+
+impl Partition {
+    /// Whether a flush or a truncation is running.
+    pub(crate) fn is_flushing(&self) -> bool {
+        self.jobs.is_flushing
+    }
+
+    /// Whether a flush is running that may have much to write. An `fsync` partition is flushed all the time, but in small steps.
+    pub(crate) fn is_flushing_in_bulk(&self) -> bool {
+        self.jobs.is_flushing && self.settings.durability == config::Durability::Replicated
+    }
+}
+
 /// Starts a flush unless one runs already, and goes on while the log has grown meanwhile and is not to
 /// wait. A failed flush takes the whole log dir out of service: what is on disk is unknown.
 pub(crate) fn flush(logs: &Arc<LogManager>, partition: &PartitionRef) {
@@ -30,7 +66,7 @@ pub(crate) fn flush(logs: &Arc<LogManager>, partition: &PartitionRef) {
 
 /// Goes on with a flush that was begun before the log was a partition's, and found no room.
 pub(crate) fn resume_flush(logs: &Arc<LogManager>, partition: &PartitionRef, job: FlushJob) {
-    partition.borrow_mut().flushing = true;
+    partition.borrow_mut().jobs.is_flushing = true;
     carry_on(logs, partition, job);
 }
 
@@ -58,7 +94,7 @@ fn carry_on(logs: &Arc<LogManager>, partition: &PartitionRef, mut job: FlushJob)
                     }
                 }
                 Err(error) if error.is_full() && !logs.node.lifecycle.is_stopping() => {
-                    if partition.borrow().gone {
+                    if !partition.borrow().is_here() {
                         return not_wanted(&partition);
                     }
                     if !std::mem::replace(&mut is_told, true) {
@@ -136,9 +172,8 @@ async fn flush_together(logs: &Arc<LogManager>, partitions: Vec<PartitionRef>) {
 /// Takes note of a flush; says whether another is wanted.
 pub(super) fn ended(partition: &PartitionRef, ticket: FlushTicket) -> bool {
     let mut partition = partition.borrow_mut();
-    partition.flushing = false;
-    partition.jobs_done.notify_waiters();
-    if partition.gone {
+    partition.jobs.flush_ended();
+    if !partition.is_here() {
         return false;
     }
     let flushed = partition.log.flushed(ticket);
@@ -148,25 +183,26 @@ pub(super) fn ended(partition: &PartitionRef, ticket: FlushTicket) -> bool {
     }
     // Also where no producer waits any more: whoever leads next has to vouch for it before it can be read.
     let has_grown = flushed < partition.log.state().end();
-    (acknowledges && has_grown) || flushed < partition.flush_awaited || partition.is_flush_due()
+    (acknowledges && has_grown)
+        || flushed < partition.jobs.flush_awaited
+        || partition.is_flush_due()
 }
 
 /// A flush found no room, of a log that is to be removed.
 fn not_wanted(partition: &PartitionRef) {
     let mut partition = partition.borrow_mut();
-    partition.flushing = false;
-    partition.jobs_done.notify_waiters();
+    partition.jobs.flush_ended();
 }
 
 fn failed(logs: &Arc<LogManager>, partition: &PartitionRef, error: &FlushError) {
     let mut partition = partition.borrow_mut();
-    partition.flushing = false;
+    partition.jobs.is_flushing = false;
     tracing::error!(
         partition = %partition.name(), %error,
         "flush failed; writes are disabled until the broker restarts"
     );
     partition.fail(&error.to_string());
-    partition.jobs_done.notify_waiters();
+    partition.jobs.done.notify_waiters();
     logs.report_disk_error(error, error.is_full());
 }
 
@@ -175,7 +211,7 @@ pub(crate) fn flush_after(logs: &Arc<LogManager>, partition: &PartitionRef, dela
     let (logs, partition) = (Arc::clone(logs), Rc::clone(partition));
     spawn_local(async move {
         logs.node.world.clock.sleep(delay).await;
-        partition.borrow_mut().flush_set = false;
+        partition.borrow_mut().jobs.is_flush_scheduled = false;
         flush(&logs, &partition);
     });
 }
@@ -185,14 +221,14 @@ pub(crate) async fn flushed(logs: &Arc<LogManager>, partition: &PartitionRef) {
     let (end, done) = {
         let mut partition = partition.borrow_mut();
         let end = partition.log.state().end();
-        partition.flush_awaited = partition.flush_awaited.max(end);
-        (end, Rc::clone(&partition.jobs_done))
+        partition.jobs.flush_awaited = partition.jobs.flush_awaited.max(end);
+        (end, Rc::clone(&partition.jobs.done))
     };
     loop {
         let ended = done.notified();
         {
             let partition = partition.borrow();
-            let is_hopeless = partition.gone || partition.log.failure().is_some();
+            let is_hopeless = !partition.is_here() || partition.log.failure().is_some();
             // A log that was cut meanwhile has less to flush.
             let end = end.min(partition.log.state().end());
             if is_hopeless || partition.log.flushed_offset() >= end {
@@ -206,8 +242,8 @@ pub(crate) async fn flushed(logs: &Arc<LogManager>, partition: &PartitionRef) {
 
 /// If a flush is running, waits for the partition's next job to end.
 pub(crate) async fn current_flush_ended(partition: &PartitionRef) {
-    let done = Rc::clone(&partition.borrow().jobs_done);
-    if partition.borrow().flushing {
+    let done = Rc::clone(&partition.borrow().jobs.done);
+    if partition.borrow().jobs.is_flushing {
         done.notified().await;
     }
 }
@@ -217,12 +253,12 @@ pub(crate) async fn current_flush_ended(partition: &PartitionRef) {
 pub(crate) async fn jobs_ended(partition: &PartitionRef) {
     // Nobody waits for a pass over a whole log.
     partition.borrow().log.interrupt_compaction();
-    let done = Rc::clone(&partition.borrow().jobs_done);
+    let done = Rc::clone(&partition.borrow().jobs.done);
     loop {
         let ended = done.notified();
         {
             let partition = partition.borrow();
-            if !partition.flushing && partition.removing == 0 {
+            if !partition.jobs.is_flushing && partition.jobs.removing == 0 {
                 return;
             }
         }
@@ -232,10 +268,10 @@ pub(crate) async fn jobs_ended(partition: &PartitionRef) {
 
 pub(super) fn begin(partition: &PartitionRef) -> Option<FlushJob> {
     let mut partition = partition.borrow_mut();
-    if partition.flushing || partition.gone {
+    if partition.jobs.is_flushing || !partition.is_here() {
         return None;
     }
     let job = partition.log.flush_job()?;
-    partition.flushing = true;
+    partition.jobs.is_flushing = true;
     Some(job)
 }

@@ -5,23 +5,48 @@
 //! so it does not lead until its log begins behind; a follower begins there when what it lacks is nowhere else. Nor does
 //! anybody lead by a pointer from before the quorum was recovered: there may be more in the bucket than that says.
 
-use engine::LeaderEpoch;
-use engine::log::Producers;
-use engine::metadata::has_skipped;
-use engine::tier::{Manifest, Tier};
-use storage::{Behind, RemoveJob};
+use std::ops::Range;
 
-use super::replica::Role;
+use engine::log::Producers;
+use engine::log::compact::Compaction;
+use engine::replication::replica::{Event, State, TruncationKind};
+use engine::tier::{Manifest, Tier, overdue_ms};
+use engine::{LeaderEpoch, Now, Offset};
+use storage::{Behind, BucketPass, CopyJob, RemoveJob};
+
+use engine::metadata::has_skipped;
+
 use super::{Partition, Settings};
 
-/// Whether a log is to begin behind what is in the bucket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lack {
-    pub(super) is_due: bool,
-    /// Somebody is at it.
-    is_under_way: bool,
-    /// The leader epoch in which nothing was found in the bucket that could take the place of an old pointer.
+/// The progress of a comparison of the log with remote storage.
+#[derive(Default)]
+pub(super) struct RemoteCheck {
+    /// A task is running it.
+    has_task: bool,
+    /// The leader epoch in which the bucket had no manifest that could replace an outdated pointer.
     searched_in: Option<LeaderEpoch>,
+    /// The state that the log continues from, while a reset to the remote end is planned.
+    pub(super) reset: Option<Box<Behind>>,
+}
+
+/// Segments that should be uploaded, and exist only on local disks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UploadBacklog {
+    pub(crate) bytes: u64,
+    pub(crate) segments: usize,
+    /// When their first record was written.
+    pub(crate) since_ms: Option<i64>,
+    /// By how long the oldest has missed the deadline that its topic's settings imply.
+    pub(crate) overdue_ms: i64,
+}
+
+impl UploadBacklog {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.segments += other.segments;
+        self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
+        self.overdue_ms = self.overdue_ms.max(other.overdue_ms);
+    }
 }
 
 impl Partition {
@@ -41,7 +66,7 @@ impl Partition {
     pub(crate) fn doubts_tier(&self) -> bool {
         let Settings { me, place, tier, is_copy, log, .. } = &self.settings;
         let is_its_turn = place.leader == Some(*me) && !is_copy;
-        let is_searched = self.lack.searched_in == Some(place.leader_epoch);
+        let is_searched = self.remote_check.searched_in == Some(place.leader_epoch);
         // Without a pointer it is the log that tells whether anybody has led since.
         let led = || self.log.epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
         let known = tier.map(|tier| tier.epoch).or_else(|| log.tiering.is_some().then(led));
@@ -51,8 +76,8 @@ impl Partition {
     /// Under this epoch, the bucket had no manifest that is whole and tells as much as that pointer: waiting brings none.
     pub(crate) fn found_no_tier(&mut self, epoch: LeaderEpoch) {
         if self.doubts_tier() && self.settings.place.leader_epoch == epoch {
-            self.lack.searched_in = Some(epoch);
-            self.lack.is_due = self.may_lack(None);
+            self.remote_check.searched_in = Some(epoch);
+            self.step(Event::RemoteChecked);
         }
     }
 
@@ -70,29 +95,27 @@ impl Partition {
 
     /// Whether its log is to begin behind what is in the bucket.
     pub(crate) fn lacks_tier(&self) -> bool {
-        self.lack.is_due && !self.gone && self.log.failure().is_none()
+        self.replica.needs_remote_check() && self.log.failure().is_none()
     }
 
     /// The same, if nobody is at it: from now on the caller is.
     pub(crate) fn begins_behind(&mut self) -> bool {
-        let begins = self.lacks_tier() && !self.lack.is_under_way;
-        self.lack.is_under_way |= begins;
+        let begins = self.lacks_tier() && !self.remote_check.has_task;
+        self.remote_check.has_task |= begins;
         begins
     }
 
     /// Whether there is still something to do for who is at it; if not, it is over.
     pub(crate) fn still_lacks_tier(&mut self) -> bool {
-        self.lack.is_under_way = self.lacks_tier();
-        self.lack.is_under_way
+        self.remote_check.has_task = self.lacks_tier();
+        self.remote_check.has_task
     }
 
     /// It is known what is in the bucket: has the log begin behind that, once the checkpoints allow for it. A leader
-    /// that finds that it has it all just [leads](Self::lead_at_last).
+    /// that finds that it has it all just leads.
     pub(crate) fn plan_behind(&mut self, tier: &Tier, manifest: &Manifest, producers: Producers) {
-        // One that an earlier leader has asked for may be under way: the checkpoints allow for no other.
-        let is_cut = self.cut_due.is_some() || self.unsettled || self.is_write_outdated;
         let is_sure = self.settings.tier.as_ref() == Some(tier) && !self.doubts_tier();
-        if is_cut || !self.lacks_tier() || !is_sure {
+        if *self.replica.state() != State::ResettingToRemote || !self.lacks_tier() || !is_sure {
             return;
         }
         let (start, end) = (self.log.state().start(), self.log.state().end());
@@ -100,33 +123,112 @@ impl Partition {
         if has_all && self.fetcher_key().is_none() {
             // From now on that is known without the bucket.
             self.commit(tier.end);
-            self.lack.is_due = false;
-            return;
+            return self.step(Event::RemoteChecked);
         }
         let epochs = manifest.epochs().clone();
-        self.plan_begin_behind(Behind { start: tier.start, end: tier.end, epochs, producers });
+        self.remote_check.reset =
+            Some(Box::new(Behind { start: tier.start, end: tier.end, epochs, producers }));
+        self.plan_truncation(tier.start, TruncationKind::ToRemoteEnd, false);
     }
 
-    /// Leads, if it is to, and only lacked what is in the bucket, or had yet to [settle](Self::settled); says whether
-    /// it does so from now on.
-    pub(crate) fn lead_at_last(&mut self) -> bool {
-        let is_to_lead = self.settings.place.leader == Some(self.settings.me);
-        let waits = matches!(self.role, Role::Waiting) && !self.lack.is_due && !self.gone;
-        if is_to_lead && waits {
-            self.take_role(None);
+    /// The manifest pointer in the metadata that was applied last.
+    pub(crate) fn tier(&self) -> Option<Tier> {
+        self.settings.tier
+    }
+
+    /// Whether remote storage has segments of this partition, or may get some.
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.settings.tier.is_some() || self.settings.log.tiering.is_some()
+    }
+
+    /// Whether the leader uploads segments.
+    fn is_uploaded(&self) -> bool {
+        self.settings.log.tiering.is_some_and(|tiering| tiering.copies) && !self.settings.is_copy
+    }
+
+    /// Returns `None` unless this replica uploads segments.
+    pub(crate) fn upload_backlog(&self, now: Now) -> Option<UploadBacklog> {
+        let (log, lag_max_ms) = (&self.log, self.settings.copy_lag_max_ms);
+        (self.is_leader() && self.is_uploaded()).then(|| {
+            let since_ms = log.here_alone_since_ms();
+            UploadBacklog {
+                bytes: log.untiered_bytes(),
+                segments: log.untiered_count(),
+                since_ms,
+                overdue_ms: since_ms
+                    .map_or(0, |ms| overdue_ms(ms, lag_max_ms, log.config(), now.wall_ms)),
+            }
+        })
+    }
+
+    /// Makes the uploads of a replicated partition wait for local compaction, if `is_compacted`.
+    pub(crate) fn compact_before_upload(&mut self, is_compacted: bool, now: Now) {
+        let is_needed =
+            is_compacted && self.is_uploaded() && self.settings.place.replicas.len() > 1;
+        self.log.compact_before_copy(is_needed, now);
+    }
+
+    /// Whether the active segment has reached the maximum upload lag. Followers roll too, because they can delete only closed
+    /// segments.
+    pub(crate) fn is_upload_roll_due(&self, now: Now) -> bool {
+        self.is_uploaded() && self.log.is_roll_due(self.settings.copy_lag_max_ms, now)
+    }
+
+    /// Whether a segment is ready for upload.
+    pub(crate) fn is_upload_due(&self, now: Now) -> bool {
+        self.log.is_copy_due(now)
+    }
+
+    /// The job that reads the next segment to upload.
+    pub(crate) fn upload_job(&self, now: Now) -> Option<CopyJob> {
+        self.log.copy_job(now)
+    }
+
+    /// The job that reads local records to replace a corrupt remote segment. `remote_cleaned` is the offset up to which remote
+    /// storage is compacted.
+    pub(crate) fn reupload_job(
+        &self,
+        offsets: Range<Offset>,
+        remote_cleaned: Offset,
+    ) -> Option<CopyJob> {
+        // Local records that the bucket's compaction has removed must not return: their tombstones may be gone.
+        let is_less_compacted = self.log.checkpoint().cleaned.is_some_and(|it| it < remote_cleaned);
+        if is_less_compacted && offsets.start < remote_cleaned {
+            return None;
         }
-        self.is_leader() && waits
+        self.log.recopy_job(offsets)
+    }
+
+    /// The job that compacts remote segments.
+    pub(crate) fn remote_compaction_job(
+        &self,
+        plan: Compaction,
+        now: Now,
+        keys_bytes_max: usize,
+    ) -> BucketPass {
+        self.log.bucket_pass(plan, now, keys_bytes_max)
+    }
+
+    /// The offset below which remote segments may be deleted. If tiering was disabled with deletion, those that are also on
+    /// local disk stay until the local copies are deleted, because tiering may be enabled again.
+    pub(crate) fn remote_start(&self) -> Offset {
+        if self.settings.leaves_bucket { self.log.local_start() } else { self.log.state().start() }
+    }
+
+    /// The bytes that are not in remote storage.
+    pub(crate) fn local_only_bytes(&self) -> u64 {
+        self.log.untiered_bytes()
+    }
+
+    /// The offsets that are neither on local disk nor in the manifest.
+    pub(crate) fn missing_offsets(&self) -> Option<Range<Offset>> {
+        self.log.hole()
     }
 
     /// Moves a leader's start to where the quorum says, as far as is committed. The job removes what lies before it.
     pub(crate) fn follow_tier(&mut self) -> Option<RemoveJob> {
         let start = self.settings.tier.filter(|_| self.is_leader())?.start;
-        if start <= self.log.state().start() {
-            return None;
-        }
-        let removal = self.log.advance_start(start);
-        self.wake_all();
-        removal
+        if start > self.log.state().start() { self.advance_start(start) } else { None }
     }
 
     /// The epoch under which this broker leads, if it does.

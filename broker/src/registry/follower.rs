@@ -13,9 +13,10 @@ use wire::FetchSchemasRequest;
 use wire::record::{Batches, Limits};
 use world::tasks::{Pool, blocking};
 
-use super::log::{self, LeaderConnection, Log, Position};
+use super::log::{self, Log, Position};
 use super::{Available, QUEUE_MAX, Registry, Snapshot, SyncRequest};
 use crate::controller_client::ControllerChannel;
+use crate::peer_connections::PeerConnections;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// An older snapshot is rebuilt, because compaction may have removed tombstones that it has not seen.
@@ -28,13 +29,9 @@ pub(super) async fn run(
     mut requests: mpsc::Receiver<SyncRequest>,
 ) {
     let node = Arc::clone(&registry.node);
-    let mut follower = Follower {
-        registry,
-        log,
-        controller,
-        connection: LeaderConnection::default(),
-        synced_at: Duration::ZERO,
-    };
+    let connections = PeerConnections::new(&registry.node);
+    let mut follower =
+        Follower { registry, log, controller, connections, synced_at: Duration::ZERO };
     loop {
         let mut waiting = Vec::new();
         tokio::select! {
@@ -53,7 +50,7 @@ struct Follower {
     registry: Arc<Registry>,
     log: Rc<Log>,
     controller: ControllerChannel,
-    connection: LeaderConnection,
+    connections: PeerConnections,
     synced_at: Duration,
 }
 
@@ -116,7 +113,7 @@ impl Follower {
             offset: from.offset,
             ..Default::default()
         };
-        let response = self.connection.ask(node, leader, &request).await?;
+        let response = log::send_to_leader(&self.connections, leader, &request).await?;
         match response.error_code {
             0 => Ok((response.batches, response.end_offset)),
             code => {

@@ -5,21 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::connection::Connection;
-use engine::log::admit::Origin;
 use engine::metadata::SCHEMA_REGISTRY;
 use engine::{BrokerId, Offset, TopicId};
 use schemas::registry::Record;
-use storage::{Read, ReadRequest};
 use wire::record::{BatchBuilder, Codec, NewRecord};
-use world::tasks::{Pool, blocking};
 
 use super::Available;
 use crate::ids::PartitionId;
 use crate::log_reader::refusal;
+use crate::log_reader::{LogReader, Reader};
 use crate::node::Node;
-use crate::partition::{Acks, FetchWait, PartitionRef};
+use crate::partition::View;
+use crate::partition::{FetchWait, PartitionRef};
 use crate::peer::Purpose;
+use crate::peer_connections::{ConnectionKey, PeerConnections};
 use crate::replica_manager::ReplicaManager;
 use crate::tier::Tiers;
 
@@ -73,52 +72,42 @@ impl Log {
     /// Returns committed batches and the end of the log. A new leader's high watermark may be below acknowledged
     /// records, so a reader is current only at the end.
     pub(crate) async fn read(&self, from: Position) -> Available<(Bytes, Offset)> {
-        let (id, world) = (from.partition(), &self.replicas.node.world);
-        let deadline = world.clock.tick() + COMMIT_WAIT;
-        let (read, request, tier, end) = loop {
+        let (id, clock) = (from.partition(), &self.replicas.node.world.clock);
+        let deadline = clock.tick() + COMMIT_WAIT;
+        let (start, end) = loop {
             let wait = FetchWait::new(1);
             let watcher = Arc::clone(&wait);
             let attempt = self.replicas.on_owner(id, move |replicas| -> Available<_> {
                 let partition = from.on_leader(replicas)?;
                 let mut partition = partition.borrow_mut();
-                let (limit, end) =
-                    (partition.log.state().high_watermark(), partition.log.state().end());
-                let from = from.offset.max(partition.log.state().start());
-                let request =
-                    ReadRequest { from, limit, max_bytes: CHUNK_BYTES, at_least_one: true };
-                if (limit..end).contains(&from) {
-                    partition.readers.watch(&watcher);
+                let offsets = partition.offsets();
+                let start = from.offset.max(offsets.start);
+                if (offsets.high_watermark..offsets.end).contains(&start) {
+                    partition.watch(View::Committed, &watcher, 0);
                     return Ok(None);
                 }
-                let read = if from < end {
-                    partition.log.read(request)
-                } else {
-                    Ok(Read::Memory(Vec::new()))
-                };
-                Ok(Some((read, request, partition.settings.tier, end)))
+                Ok(Some((start, offsets.end)))
             });
-            if let Some(found) = attempt.await.ok_or(STOPPING)?? {
-                break found;
+            if let Some(range) = attempt.await.ok_or(STOPPING)?? {
+                break range;
             }
             tokio::select! {
                 biased;
-                () = world.clock.sleep_until(deadline) => return Err("its last change is not replicated yet".to_owned()),
+                () = clock.sleep_until(deadline) => return Err("its last change is not replicated yet".to_owned()),
                 () = wait.ready() => {}
             }
         };
-        let pieces = match read {
-            Ok(Read::Memory(pieces)) => Ok(pieces),
-            Ok(Read::File(file)) => blocking(&*world.tasks, Pool::Read, move || file.run()).await,
-            Ok(Read::Bucket) => {
-                let tier = tier.ok_or("its log is in neither local nor remote storage")?;
-                let found =
-                    self.tiers.read(id, tier, ReadRequest { limit: tier.end, ..request }).await;
-                Ok(found.map_err(|error| error.to_string())?.pieces)
-            }
-            Err(error) => Err(error),
-        };
-        let pieces = pieces.inspect_err(|error| _ = self.replicas.read_failed(id, error));
-        Ok((pieces.map_err(|error| error.to_string())?.concat().into(), end))
+        if start >= end {
+            return Ok((Bytes::new(), end));
+        }
+        let reader = Reader::Loader { view: View::Committed, leader_epoch: from.epoch };
+        let reader = LogReader { replicas: &self.replicas, tiers: &self.tiers, reader: &reader };
+        let result = reader.read_partition(id, start, CHUNK_BYTES).await;
+        result.check().map_err(|code| format!("cannot read its log: {}", code.name()))?;
+        Ok((
+            result.records.chunks().map(|chunk| &chunk[..]).collect::<Vec<_>>().concat().into(),
+            end,
+        ))
     }
 
     /// Appends the records as one batch if the log still ends at `end`, and waits until they are committed.
@@ -135,37 +124,26 @@ impl Log {
         }
         let (id, batch) = (end.partition(), builder.finish());
         let started = self.replicas.on_owner(id, move |replicas| {
-            if end.on_leader(replicas)?.borrow().log.queued_end() != end.offset {
+            if end.on_leader(replicas)?.borrow().next_offset() != end.offset {
                 return Err("another change came first".to_owned());
             }
-            Ok(replicas.route_append(id, batch, Origin::Coordinator, Acks::All))
+            Ok(replicas.append_internal(id, batch))
         });
         let outcome = started.await.ok_or(STOPPING)??.await.map_err(|_| STOPPING)?;
         outcome.map(drop).map_err(|error| error.to_string())
     }
 }
 
-/// A connection that is reopened after an error or a change of leader.
-#[derive(Default)]
-pub(super) struct LeaderConnection(Option<(BrokerId, Connection)>);
-
-impl LeaderConnection {
-    pub(super) async fn ask<R: wire::Request>(
-        &mut self,
-        node: &Node,
-        leader: BrokerId,
-        request: &R,
-    ) -> Available<R::Response> {
-        let failed = |error: client::Error| format!("broker {leader}: {error}");
-        let connection = match self.0.take() {
-            Some((broker, connection)) if broker == leader && !connection.is_closed() => connection,
-            _ => {
-                let (host, port) = node.address_of(leader).ok_or("its leader has no address")?;
-                node.peers.connect(&host, port, Purpose::SchemaRegistry).await.map_err(failed)?
-            }
-        };
-        let response = connection.ask(request, PEER_TIMEOUT).await.map_err(failed)?;
-        self.0 = Some((leader, connection));
-        Ok(response)
-    }
+/// Sends a request to the leader of the registry's partition, and closes the connections to earlier leaders.
+pub(super) async fn send_to_leader<R: wire::Request>(
+    connections: &PeerConnections,
+    leader: BrokerId,
+    request: &R,
+) -> Available<R::Response> {
+    connections.retain(|key| key.broker == leader);
+    let key = ConnectionKey::new(leader, Purpose::SchemaRegistry);
+    connections
+        .send(key, request, PEER_TIMEOUT)
+        .await
+        .map_err(|error| format!("broker {leader}: {error}"))
 }

@@ -9,8 +9,9 @@ use schemas::registry::{Decision, Request, Response};
 use tokio::sync::{mpsc, oneshot};
 use wire::SchemaRegistryRequest;
 
-use super::log::{self, LeaderConnection, Log, Position};
+use super::log::{self, Log, Position};
 use super::{Available, Registry};
+use crate::peer_connections::PeerConnections;
 
 /// An authorized request that changes the registry.
 pub(super) struct Write {
@@ -21,7 +22,7 @@ pub(super) struct Write {
 }
 
 pub(super) async fn run(registry: Arc<Registry>, log: Rc<Log>, mut writes: mpsc::Receiver<Write>) {
-    let mut connection = LeaderConnection::default();
+    let connections = PeerConnections::new(&registry.node);
     while let Some(Write { request, decided, reply }) = writes.recv().await {
         if reply.is_closed() {
             continue;
@@ -38,7 +39,7 @@ pub(super) async fn run(registry: Arc<Registry>, log: Rc<Log>, mut writes: mpsc:
                     is_forwarded: true,
                     ..Default::default()
                 };
-                connection.ask(&registry.node, leader, &forwarded).await.and_then(|response| {
+                log::send_to_leader(&connections, leader, &forwarded).await.and_then(|response| {
                     let (status, body) = (
                         response.status.unsigned_abs(),
                         String::from_utf8_lossy(&response.body).into_owned(),

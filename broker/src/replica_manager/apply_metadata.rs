@@ -80,7 +80,7 @@ impl ReplicaManager {
         let bucket = |it: &State| (it.image.is_copy(), it.image.check_tiers().is_ok());
         if state.settings != last.settings || bucket(state) != bucket(last) {
             for partition in self.open_partitions() {
-                let id = partition.borrow().id;
+                let id = partition.borrow().id();
                 self.configure(&partition, settings(id));
             }
         }
@@ -109,12 +109,12 @@ impl ReplicaManager {
                 partition = %partition.borrow().name(),
                 "replica was reassigned away from this broker"
             );
-            let id = partition.borrow().id;
+            let id = partition.borrow().id();
             self.delete(id, &Missing::NotLeader);
             return;
         };
-        if settings != partition.borrow().settings {
-            let has_moved = settings.tier != partition.borrow().settings.tier;
+        if !partition.borrow().has_settings(&settings) {
+            let has_moved = settings.tier != partition.borrow().tier();
             partition.borrow_mut().configure(settings);
             self.settle_in(partition);
             if has_moved {
@@ -164,7 +164,7 @@ impl ReplicaManager {
     /// Has the partition copied, or coordinated, as its role asks for.
     pub(crate) fn settle_in(self: &Rc<Self>, partition: &PartitionRef) {
         let counted_as = self.logs.metrics.topics.counted_as(&partition.borrow().name().topic);
-        partition.borrow_mut().counted_as = counted_as;
+        partition.borrow_mut().set_topic_counters(counted_as);
         self.notify(|listener| listener.on_changed(partition));
     }
 

@@ -20,7 +20,7 @@ impl ReplicaManager {
                 continue;
             }
             for partition in self.open_partitions() {
-                if partition.borrow().settings.log.compact {
+                if partition.borrow().log_config().compact {
                     let Ok(_turn) = self.logs.cleaning.acquire().await else { return };
                     self.compact(&partition).await;
                 }
@@ -31,8 +31,7 @@ impl ReplicaManager {
     async fn compact(self: &Rc<Self>, partition: &PartitionRef) {
         let keys_bytes_max = self.logs.cleaner_bytes_max();
         // The next append would roll too, but there may be none.
-        let lag_max_ms = partition.borrow().settings.log.compaction_lag_max_ms;
-        if partition.borrow().log.is_roll_due(lag_max_ms, self.now()) {
+        if partition.borrow().is_compaction_overdue(self.now()) {
             self.roll(partition).await;
         }
         let job = partition.borrow_mut().compact_job(self.now(), keys_bytes_max);
@@ -41,13 +40,7 @@ impl ReplicaManager {
             return flush(&self.logs, partition);
         };
         let (mut before, mut after) = (0, 0);
-        loop {
-            {
-                let mut partition = partition.borrow_mut();
-                if !partition.log.is_compacted_by(&job) || !partition.begins_to_remove() {
-                    break;
-                }
-            }
+        while partition.borrow_mut().begin_compaction_step(&job) {
             let work = move || {
                 let done = job.step();
                 (job, done)
@@ -61,7 +54,7 @@ impl ReplicaManager {
             self.node.world.clock.sleep(pause.unwrap_or(Duration::ZERO)).await;
         }
         let mut partition = partition.borrow_mut();
-        partition.log.compaction_ended(&job);
+        partition.end_compaction(&job);
         if before > 0 {
             tracing::info!(partition = %partition.name(), before, after, "compacted a log");
         }
@@ -81,7 +74,7 @@ impl ReplicaManager {
                 self.logs.metrics.compaction.written_bytes.add(has);
                 // A log that was given away meanwhile counts as its folder is removed.
                 if partition.is_here() {
-                    partition.log.compacted(replaced);
+                    partition.apply_compaction(replaced);
                     self.logs.storage.add(has);
                     self.logs.storage.remove(had);
                 }
@@ -93,14 +86,14 @@ impl ReplicaManager {
                 None
             }
         };
-        partition.removed();
+        partition.file_job_ended();
         bytes
     }
 
     fn is_not_compacted(&self, partition: &mut Partition, error: &CompactError) {
         let is_news = match error {
             // Other replicas may have what is damaged here.
-            CompactError::Read(error) => self.read_failed(partition.id, error),
+            CompactError::Read(error) => self.read_failed(partition.id(), error),
             CompactError::Swap { .. } => {
                 // What is on disk is known to the next start only.
                 partition.fail(&error.to_string());

@@ -265,7 +265,7 @@ impl ReplicaManager {
     /// with its folder, or is closed; the folder's name may be another log's.
     pub(crate) fn remove(self: &Rc<Self>, partition: &PartitionRef, mut job: RemoveJob) {
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
-        let delay = partition.borrow().settings.delete_delay;
+        let delay = partition.borrow().delete_delay();
         let name = partition.borrow().name().clone();
         spawn_local(async move {
             replicas.node.world.clock.sleep(delay).await;
@@ -273,15 +273,13 @@ impl ReplicaManager {
                 return;
             }
             loop {
-                while partition.borrow().log.is_truncating() {
+                while partition.borrow().is_truncating() {
                     current_flush_ended(&partition).await;
                 }
-                if !partition.borrow_mut().begins_to_remove() {
-                    break;
-                }
-                job = job.sparing(&partition.borrow().log);
+                let Some(spared) = partition.borrow_mut().begin_removal(job.clone()) else { break };
+                job = spared;
                 let is_done = remove(&replicas, &name, job.clone()).await;
-                partition.borrow_mut().removed();
+                partition.borrow_mut().file_job_ended();
                 if is_done || replicas.node.lifecycle.is_stopping() {
                     return;
                 }
@@ -296,9 +294,9 @@ impl ReplicaManager {
     pub(crate) fn follow_start(self: &Rc<Self>, partition: &PartitionRef) -> bool {
         let (moved, removal) = {
             let mut partition = partition.borrow_mut();
-            let before = partition.log.state().start();
+            let before = partition.offsets().start;
             let removal = partition.follow_start();
-            (partition.log.state().start() > before, removal)
+            (partition.offsets().start > before, removal)
         };
         if let Some(job) = removal {
             self.remove(partition, job);
@@ -328,8 +326,8 @@ impl ReplicaManager {
 
     /// Stands in for a log that was given away. Touches no disk.
     pub(super) fn empty_log(&self, partition: &Partition) -> PartitionLog {
-        let config = Arc::clone(&partition.settings.log);
-        self.logs.log_dir.create(partition.name(), partition.id.topic, config)
+        let config = Arc::clone(partition.log_config());
+        self.logs.log_dir.create(partition.name(), partition.id().topic, config)
     }
 
     /// What the checkpoint files are to say of this shard's logs.

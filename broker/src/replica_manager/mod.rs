@@ -197,25 +197,21 @@ impl ReplicaManager {
         acks: Acks,
         tell: oneshot::Sender<AppendOutcome>,
     ) {
-        let partition = match self.partition(id) {
+        let now = self.now();
+        let writable = self.partition(id).map_err(Refused::from).and_then(|partition| {
+            self.may_append(&partition.borrow(), origin, acks, now)?;
+            Ok(partition)
+        });
+        let partition = match writable {
             Ok(partition) => partition,
-            Err(missing) => {
+            Err(error) => {
                 if let Ok(header) = Header::parse(&batch) {
-                    self.refused(id, &header);
+                    self.expect_retry(id, &header);
                 }
-                let _ = tell.send(Err(Refused::Missing(missing)));
+                let _ = tell.send(Err(error));
                 return;
             }
         };
-        let now = self.now();
-        let may_append = self.may_append(&partition.borrow(), origin, acks, now);
-        if let Err(refused) = may_append {
-            if let Ok(header) = Header::parse(&batch) {
-                partition.borrow_mut().log.refused(&header, now);
-            }
-            let _ = tell.send(Err(refused));
-            return;
-        }
         if partition.borrow_mut().append(batch, origin, acks, now, tell) {
             self.round.borrow_mut().push(partition);
             self.round_due.notify_one();
@@ -234,10 +230,11 @@ impl ReplicaManager {
         self.may_append(&partition, origin, acks, self.now())
     }
 
-    /// The batch with this header was refused before it got here.
-    pub(crate) fn refused(self: &Rc<Self>, id: PartitionId, header: &Header) {
+    /// Records that a batch was rejected and will be retried. A log accepts any sequence from a producer that it does not know,
+    /// so a later batch could otherwise overtake the retry (KAFKA-14359).
+    pub(crate) fn expect_retry(self: &Rc<Self>, id: PartitionId, header: &Header) {
         match self.partition(id) {
-            Ok(partition) => partition.borrow_mut().log.refused(header, self.now()),
+            Ok(partition) => partition.borrow_mut().expect_retry(header, self.now()),
             Err(Missing::BeingRemoved) => {
                 let mut early = self.early.borrow_mut();
                 let producers = early.entry(id).or_default();
@@ -268,7 +265,7 @@ impl ReplicaManager {
         if !partition.is_leader() || !self.membership.may_lead(now) {
             return Err(Missing::NotLeader.into());
         }
-        if origin.is_client() && partition.settings.is_copy {
+        if origin.is_client() && partition.is_read_only() {
             return Err(Refused::Copy);
         }
         partition.enough_replicas(acks)
@@ -294,20 +291,21 @@ impl ReplicaManager {
     fn write(&self, partition: &PartitionRef) {
         let wanted = {
             let mut partition = partition.borrow_mut();
-            let (tail, size) = (partition.log.tail_bytes(), partition.log.size_bytes());
-            let end = partition.log.state().end();
+            let (tail, size) = (partition.tail_bytes(), partition.size_bytes());
+            let end = partition.offsets().end;
+            let was_leader = partition.is_leader();
             let wanted = partition.write(self.now());
-            if let Some(why) = partition.log.failure() {
+            if let Some(why) = partition.failure() {
                 self.logs.disk_failure.tell(why);
             }
-            let tail_now = partition.log.tail_bytes();
+            let tail_now = partition.tail_bytes();
             self.tail_bytes.set(self.tail_bytes.get().saturating_sub(tail) + tail_now);
-            let written = partition.log.size_bytes().saturating_sub(size);
+            let written = partition.size_bytes().saturating_sub(size);
             self.logs.storage.add(written);
             self.count_written(written);
-            if partition.is_leader() {
-                let records = partition.log.state().end().abs_diff(end);
-                self.counts().received(partition.counted_as, written, records);
+            if was_leader {
+                let records = partition.offsets().end.abs_diff(end);
+                self.counts().received(partition.topic_counters(), written, records);
             } else {
                 self.counts().copied_to_here.add(written);
             }
@@ -326,7 +324,7 @@ impl ReplicaManager {
 
     /// Has the flusher look at a partition.
     fn list(&self, partition: &PartitionRef) {
-        let was_listed = std::mem::replace(&mut partition.borrow_mut().is_listed, true);
+        let was_listed = partition.borrow_mut().set_flush_listed(true);
         if !was_listed {
             self.unflushed.borrow_mut().push(Rc::clone(partition));
         }
@@ -341,14 +339,14 @@ impl ReplicaManager {
         let partitions = self.partitions.borrow();
         let tails: Vec<(usize, &PartitionRef)> = partitions
             .values()
-            .map(|partition| (partition.borrow().log.tail_bytes(), partition))
+            .map(|partition| (partition.borrow().tail_bytes(), partition))
             .filter(|(bytes, _)| *bytes > 0)
             .collect();
         // An equal share each, with room to grow before the next trim.
         let share = budget / tails.len().max(1) * 3 / 4;
         let mut total = 0;
         for (bytes, partition) in tails {
-            let freed = partition.borrow_mut().log.trim_tail(share);
+            let freed = partition.borrow_mut().trim_tail(share);
             total += bytes - freed;
         }
         self.tail_bytes.set(total);
@@ -365,7 +363,7 @@ impl ReplicaManager {
                 due.into_iter().partition(|partition| partition.borrow().is_flushing());
             self.unflushed.borrow_mut().extend(busy);
             for partition in &due {
-                partition.borrow_mut().is_listed = false;
+                partition.borrow_mut().set_flush_listed(false);
             }
             flush_all(&self.logs, due).await;
         }
@@ -386,7 +384,7 @@ impl ReplicaManager {
             }
             for partition in self.open_partitions() {
                 if retain {
-                    if partition.borrow().log.has_expired(now) {
+                    if partition.borrow().has_expired(now) {
                         self.roll(&partition).await;
                     }
                     self.retain(&partition, now);
@@ -399,17 +397,12 @@ impl ReplicaManager {
 
     /// Lets go of what need not be on this disk any more.
     fn retain(self: &Rc<Self>, partition: &PartitionRef, now: Now) {
-        let removal = {
-            let mut partition = partition.borrow_mut();
-            partition.log.expire_producers(now);
-            partition.log.retain(now)
-        };
+        let removal = partition.borrow_mut().apply_retention(now);
         // Where all were due, what was known of producers has yet to be written.
-        if removal.is_some() || partition.borrow().log.owes_snapshots() {
+        if removal.is_some() || partition.borrow().has_unwritten_snapshots() {
             self.list(partition);
         }
         if let Some(removal) = removal {
-            partition.borrow_mut().wake_all();
             self.remove(partition, removal);
         }
     }

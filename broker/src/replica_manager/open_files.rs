@@ -36,18 +36,16 @@ impl OpenFiles {
 
     /// Stops tracking partitions that were deleted or have closed their files.
     pub(super) fn prune(&self) {
-        self.partitions.borrow_mut().retain(|partition| {
-            let mut partition = partition.borrow_mut();
-            partition.holds_files = partition.log.open_files() > 0;
-            partition.holds_files
-        });
+        self.partitions
+            .borrow_mut()
+            .retain(|partition| partition.borrow_mut().refresh_open_files());
     }
 }
 
 impl ReplicaManager {
     /// Records that a partition was written to, and closes files if that reaches the limit.
     pub(super) fn track_files(&self, partition: &PartitionRef) {
-        if !std::mem::replace(&mut partition.borrow_mut().holds_files, true) {
+        if partition.borrow_mut().track_open_files() {
             self.open_files.partitions.borrow_mut().push(Rc::clone(partition));
             self.close_files_at_limit();
         }
@@ -67,7 +65,7 @@ impl ReplicaManager {
     fn close_files_at_limit(&self) {
         if self.open_files.is_full() {
             for partition in self.open_files.partitions.borrow().iter() {
-                partition.borrow_mut().log.release_files();
+                partition.borrow_mut().release_files();
                 flush(&self.logs, partition);
             }
             self.open_files.prune();

@@ -7,7 +7,6 @@ use bytes::BytesMut;
 use engine::log::admit::Origin;
 use storage::ReadError;
 use tokio::sync::oneshot;
-use wire::record::Header;
 
 use super::ReplicaManager;
 use crate::controller::{LocalShards, LocalSizes};
@@ -23,41 +22,42 @@ impl ReplicaManager {
         partition: PartitionId,
         work: impl FnOnce(&Rc<Self>) -> R + Send + 'static,
     ) -> Option<R> {
-        let owner = partition.shard(self.router.len());
-        if owner == self.index {
-            Some(work(self))
-        } else {
-            self.router.shard(owner).call(work).await
-        }
+        self.call_owner(self, &self.router, partition, work).await
     }
 
-    /// Appends a batch on the shard that owns the partition. Batches are appended in call order.
-    pub(crate) fn route_append(
+    /// Like [`Self::on_owner`], for any service that every shard has. `local` is this shard's instance.
+    pub(crate) async fn call_owner<T: 'static, R: Send + 'static>(
+        &self,
+        local: &Rc<T>,
+        router: &Router<T>,
+        partition: PartitionId,
+        work: impl FnOnce(&Rc<T>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let owner = partition.shard(router.len());
+        if owner == self.index { Some(work(local)) } else { router.shard(owner).call(work).await }
+    }
+
+    /// Like [`Self::call_owner`], without waiting. Jobs for one partition run in call order.
+    pub(crate) fn send_to_owner<T: 'static>(
+        &self,
+        local: &Rc<T>,
+        router: &Router<T>,
+        partition: PartitionId,
+        work: impl FnOnce(&Rc<T>) + Send + 'static,
+    ) {
+        let owner = partition.shard(router.len());
+        if owner == self.index { work(local) } else { router.shard(owner).send(Box::new(work)) }
+    }
+
+    /// Appends a batch that the broker itself has built to a partition of this shard, and replicates it to the whole ISR.
+    pub(crate) fn append_internal(
         self: &Rc<Self>,
         id: PartitionId,
         batch: BytesMut,
-        origin: Origin,
-        acks: Acks,
     ) -> oneshot::Receiver<AppendOutcome> {
-        let (tell, told) = oneshot::channel();
-        let owner = id.shard(self.router.len());
-        if owner == self.index {
-            self.append(id, batch, origin, acks, tell);
-        } else {
-            let job = move |replicas: &Rc<Self>| replicas.append(id, batch, origin, acks, tell);
-            self.router.shard(owner).send(Box::new(job));
-        }
-        told
-    }
-
-    /// Reports a rejected batch to the partition's producer state, in order with [`Self::route_append`].
-    pub(crate) fn route_refused(self: &Rc<Self>, id: PartitionId, header: Header) {
-        let owner = id.shard(self.router.len());
-        if owner == self.index {
-            self.refused(id, &header);
-        } else {
-            self.router.shard(owner).send(Box::new(move |replicas| replicas.refused(id, &header)));
-        }
+        let (sender, receiver) = oneshot::channel();
+        self.append(id, batch, Origin::Coordinator, Acks::All, sender);
+        receiver
     }
 
     /// Reports a failed read, so that a corrupt log is replaced. Returns whether the caller should log the error.
@@ -92,7 +92,7 @@ impl LocalSizes for Router<ReplicaManager> {
         for index in 0..self.len() {
             let sizes_there = self.shard(index).call(|replicas| {
                 let open = replicas.open_partitions();
-                let sizes = open.iter().map(|it| (it.borrow().id, it.borrow().log.size_bytes()));
+                let sizes = open.iter().map(|it| (it.borrow().id(), it.borrow().size_bytes()));
                 sizes.collect::<Vec<_>>()
             });
             // A shard that has ended has no partitions.

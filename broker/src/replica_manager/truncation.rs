@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::TopicPartition;
+use engine::replication::replica::Truncation;
 use storage::Checkpoint;
 use world::tasks::{Pool, Turns, blocking, spawn_local};
 
@@ -28,51 +29,58 @@ pub(crate) fn truncate_logs(replicas: &Rc<ReplicaManager>, due: Vec<PartitionRef
 /// killed after its cut look damaged. After most changes of leaders they do not; else one write lowers what they say of
 /// all of them. Where logs begin anew is written after it.
 pub(crate) async fn cut(replicas: &Rc<ReplicaManager>, due: &[PartitionRef]) {
-    if !may_cut(replicas, due).await {
+    let mut planned = Vec::new();
+    for partition in due {
+        let plan = partition.borrow().planned_truncation();
+        match plan {
+            Some(plan) => planned.push((partition, plan)),
+            None => replicas.resume(partition),
+        }
+    }
+    if !planned.is_empty() && !may_cut(replicas, &planned).await {
         checkpoints_written(replicas).await;
     }
     let mut turns = Turns::after_each(WRITES_AT_ONCE);
-    let mut begun_anew = Vec::new();
-    for partition in due {
+    let mut restarted = Vec::new();
+    for (partition, plan) in planned {
         // A flush would write down what is cut, a removal meet files of a log that begins anew.
         jobs_ended(partition).await;
-        truncate(replicas, partition).await;
-        if let Some(why) = partition.borrow().log.failure() {
+        truncate(replicas, partition, plan).await;
+        if let Some(why) = partition.borrow().failure() {
             replicas.logs.disk_failure.tell(why);
         }
-        if partition.borrow().is_unsettled() {
-            begun_anew.push(partition);
+        if partition.borrow().needs_checkpoint(plan) {
+            restarted.push((partition, plan));
+        } else {
+            replicas.resume(partition);
         }
         turns.step().await;
     }
-    if !begun_anew.is_empty() {
+    if !restarted.is_empty() {
         checkpoints_written(replicas).await;
     }
-    for partition in begun_anew {
-        partition.borrow_mut().settled();
-    }
-    for partition in due {
+    for (partition, plan) in restarted {
+        partition.borrow_mut().checkpointed(plan);
         replicas.resume(partition);
     }
 }
 
 impl ReplicaManager {
-    /// Lets a replica lead or fetch after it waited for a change of its log.
+    /// Tells the shard's services that a replica no longer waits for a change to its log, and may lead or fetch.
     pub(super) fn resume(self: &Rc<Self>, partition: &PartitionRef) {
-        let begins_to_lead = partition.borrow_mut().lead_at_last();
-        if begins_to_lead {
+        // A closed partition's id may belong to a new replica.
+        if partition.borrow().is_here() {
             self.settle_in(partition);
+            let id = partition.borrow().id();
+            self.notify(|listener| listener.on_truncated(id));
         }
-        let id = partition.borrow().id;
-        self.notify(|listener| listener.on_truncated(id));
     }
 }
 
-async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef) {
-    let Some(mut job) = partition.borrow_mut().start_truncation() else { return };
-    let (logs, watermark) = (&replicas.logs, partition.borrow().log.state().high_watermark());
-    let (start, committed_from) =
-        (partition.borrow().log.state().start(), partition.borrow().truncates_committed_from());
+async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef, plan: Truncation) {
+    let Some(mut job) = partition.borrow_mut().start_truncation(plan) else { return };
+    let (logs, offsets) = (&replicas.logs, partition.borrow().offsets());
+    let committed_from = plan.is_committed.then_some(if plan.is_full() { 0 } else { plan.to });
     let aside = committed_from.map(|_| {
         let unique = replicas.node.world.dice.next_u64("truncated-folder");
         logs.log_dir.stray_for_truncation(partition.borrow().name(), unique)
@@ -81,11 +89,11 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef) {
         job = job.setting_aside(aside.clone());
     }
     let ticket = blocking(&*replicas.node.world.tasks, Pool::Flush, move || job.run()).await;
-    let before = partition.borrow().log.size_bytes();
+    let before = partition.borrow().size_bytes();
     partition.borrow_mut().complete_truncation(ticket);
-    replicas.logs.storage.remove(before.saturating_sub(partition.borrow().log.size_bytes()));
+    replicas.logs.storage.remove(before.saturating_sub(partition.borrow().size_bytes()));
     if let Some((from, aside)) = committed_from.zip(aside) {
-        let records = u64::try_from(watermark - from.max(start)).unwrap_or(0);
+        let records = u64::try_from(offsets.high_watermark - from.max(offsets.start)).unwrap_or(0);
         logs.truncated_committed.add(records);
         let name = partition.borrow().name().clone();
         tracing::warn!(partition = %name, records, path = %aside.display(), "set truncated records aside for a week");
@@ -95,23 +103,20 @@ async fn truncate(replicas: &Rc<ReplicaManager>, partition: &PartitionRef) {
     }
     // Flushes were skipped meanwhile.
     replicas.list(partition);
-    // If it was elected meanwhile, it does not wait for the other partitions.
-    let begins_to_lead = partition.borrow_mut().lead_at_last();
-    if begins_to_lead {
-        replicas.settle_in(partition);
-    }
 }
 
 /// Whether the checkpoint files allow for the cuts as they are. Who writes them from now on knows of these.
-async fn may_cut(replicas: &ReplicaManager, due: &[PartitionRef]) -> bool {
-    let by_name: BTreeMap<TopicPartition, &PartitionRef> =
-        due.iter().map(|partition| (partition.borrow().name().clone(), partition)).collect();
+async fn may_cut(replicas: &ReplicaManager, planned: &[(&PartitionRef, Truncation)]) -> bool {
+    let by_name: BTreeMap<TopicPartition, _> =
+        planned.iter().map(|entry| (entry.0.borrow().name().clone(), entry)).collect();
     let written = replicas.checkpoints.last_written().await;
-    let allows = |one: &&Checkpoint| {
-        let partition = by_name.get(&one.partition);
-        partition.is_some_and(|partition| partition.borrow().may_cut_under(one))
+    let allows = |checkpoint: &&Checkpoint| {
+        let entry = by_name.get(&checkpoint.partition);
+        entry.is_some_and(|(partition, plan)| {
+            partition.borrow().checkpoint_allows(checkpoint, *plan)
+        })
     };
-    written.iter().flatten().filter(allows).count() == due.len()
+    written.iter().flatten().filter(allows).count() == planned.len()
 }
 
 pub(crate) async fn checkpoints_written(replicas: &ReplicaManager) {

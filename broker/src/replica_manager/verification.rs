@@ -4,11 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::Offset;
-use storage::{Read, ReadRequest};
+use storage::ReadRequest;
 use wire::record::Batches;
 use world::tasks::{Pool, Turns, blocking};
 
 use super::{ReplicaManager, WRITES_AT_ONCE};
+use crate::partition::Location;
 use crate::partition::PartitionRef;
 
 /// The pause before each pass over a shard's logs.
@@ -29,7 +30,7 @@ impl ReplicaManager {
             partitions.rotate_left(first as usize);
             let mut turns = Turns::after_each(WRITES_AT_ONCE);
             for partition in partitions {
-                let (mut from, end) = (0, partition.borrow().log.state().high_watermark());
+                let (mut from, end) = (0, partition.borrow().offsets().high_watermark);
                 while let Some(next) = self.verify_next(&partition, from, end).await {
                     from = next;
                 }
@@ -51,12 +52,13 @@ impl ReplicaManager {
             if rate == 0 || !partition.is_here() || partition.is_end_changing() {
                 return None;
             }
-            let from = from.max(partition.log.local_start()).max(partition.log.state().start());
+            let offsets = partition.offsets();
+            let from = from.max(offsets.local_start).max(offsets.start);
             let request = ReadRequest { from, limit, max_bytes: READ_BYTES, at_least_one: true };
-            (partition.id, from, partition.log.read(request).ok()?)
+            (partition.id(), from, partition.locate(request).ok()?)
         };
         // The rest is in the tail cache, and a later pass reads it from its file.
-        let Read::File(read) = read else { return None };
+        let Location::File(read) = read else { return None };
         let pieces = match blocking(&*self.node.world.tasks, Pool::Clean, move || read.run()).await
         {
             Ok(pieces) => pieces,

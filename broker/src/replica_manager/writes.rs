@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use config::Durability;
 use storage::WriteJob;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -36,33 +35,33 @@ pub(super) struct Writes {
 impl ReplicaManager {
     /// Writes a partition's queue. Returns the task that does so, if this call started one.
     pub(crate) fn start_write(self: &Rc<Self>, partition: &PartitionRef) -> Option<JoinHandle<()>> {
-        if partition.borrow().is_writing {
+        if partition.borrow().has_write_task() {
             return None;
         }
         let mut next = Some(self.write_or_offload(partition)?);
-        partition.borrow_mut().is_writing = true;
+        partition.borrow_mut().set_write_task(true);
         self.track_files(partition);
         let (replicas, partition) = (Rc::clone(self), Rc::clone(partition));
         Some(spawn_local(async move {
             while let Some(job) = next.take() {
                 blocking(&*replicas.node.world.tasks, Pool::Write, move || job.run()).await;
-                let is_outdated = partition.borrow().is_write_outdated;
+                let is_outdated = partition.borrow().is_finishing_write();
                 replicas.write(&partition);
                 if is_outdated {
                     replicas.resume(&partition);
                 }
-                if partition.borrow().log.queued_bytes() > 0 {
+                if partition.borrow().has_queued() {
                     next = replicas.write_or_offload(&partition);
                 }
                 replicas.trim_tails();
             }
-            partition.borrow_mut().is_writing = false;
+            partition.borrow_mut().set_write_task(false);
         }))
     }
 
     /// Starts a new segment in the write pool. If a write is running, the next one does so instead.
     pub(crate) async fn roll(self: &Rc<Self>, partition: &PartitionRef) {
-        partition.borrow_mut().log.request_roll();
+        partition.borrow_mut().request_roll();
         if let Some(write) = self.start_write(partition) {
             // Under steady load, the task goes on with further writes.
             tokio::select! {
@@ -76,9 +75,7 @@ impl ReplicaManager {
     /// Whether even a small write may wait for the disk. Writeback locks a file while it allocates blocks, which can take
     /// seconds on a congested disk. A shard that waits so long delays heartbeats, and brokers lose their leader leases.
     fn may_stall(&self, partition: &PartitionRef, tick: Duration) -> bool {
-        let partition = partition.borrow();
-        // An `fsync` partition is flushed all the time, but in small steps.
-        (partition.is_flushing() && partition.settings.durability == Durability::Replicated)
+        partition.borrow().is_flushing_in_bulk()
             || tick < self.writes.stalled_until.get()
             || self.logs.metrics.flushes.is_congested(tick)
     }
@@ -90,7 +87,7 @@ impl ReplicaManager {
         } else {
             self.logs.write_offload_min_bytes
         };
-        let job = partition.borrow_mut().log.write_job(min_bytes, start);
+        let job = partition.borrow_mut().write_job(min_bytes, start);
         if job.is_none() {
             self.write(partition);
             let end = self.node.world.clock.tick();
@@ -130,7 +127,7 @@ impl ReplicaManager {
         loop {
             self.node.world.clock.sleep(READ_CACHE_INTERVAL).await;
             for partition in self.open_partitions() {
-                partition.borrow_mut().log.expire_read_caches();
+                partition.borrow_mut().expire_read_caches();
                 turns.step().await;
             }
         }

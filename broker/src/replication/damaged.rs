@@ -144,8 +144,8 @@ pub(crate) async fn replace_damaged(replicas: Rc<ReplicaManager>, channel: Contr
             }
             let known = |partition: &PartitionRef| {
                 let partition = partition.borrow();
-                let leader_epoch = partition.settings.place.leader_epoch;
-                Damaged { id: partition.id, leader_epoch, damage: LogDamage::Corrupt }
+                let leader_epoch = partition.leader_epoch();
+                Damaged { id: partition.id(), leader_epoch, damage: LogDamage::Corrupt }
             };
             may.extend(damaged.iter().filter(|it| it.borrow().may_give_up()).map(known));
             if !may.is_empty() {

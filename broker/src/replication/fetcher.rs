@@ -377,7 +377,7 @@ impl Fetcher {
                     replicas.throttles.follower.spend(&replicas.node, bytes);
                 }
                 let copied = partition.borrow_mut().append_as_follower(asked, data, now);
-                if let Some(why) = partition.borrow().log.failure() {
+                if let Some(why) = partition.borrow().failure() {
                     replicas.logs.disk_failure.tell(why);
                 }
                 match copied {

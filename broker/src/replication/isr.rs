@@ -100,7 +100,7 @@ fn look_at(replicas: &Rc<ReplicaManager>, partitions: &[PartitionRef], proposals
     let due = partitions.iter().filter_map(|partition| {
         let mut partition = partition.borrow_mut();
         let proposal = partition.proposal(now, lag_max, &may_join)?;
-        Some((partition.id, proposal))
+        Some((partition.id(), proposal))
     });
     add(proposals, due);
 }

@@ -39,7 +39,7 @@ impl Replication {
 
     /// From now on the partition is copied in this fetcher, or not at all.
     pub(crate) fn assign(&self, partition: &PartitionRef, key: Option<FetcherKey>) {
-        let id = partition.borrow().id;
+        let id = partition.borrow().id();
         if partition.borrow().is_damaged() {
             // A new role may have shown it.
             self.replicas.damage_found.notify_one();

@@ -16,6 +16,7 @@ use super::listeners::{advertised, bind, bind_http, check_controller_is_local};
 use super::registry_http::Port;
 use super::socket_server::{SocketServer, accept_on};
 use super::{Running, STARTING_STEP, StartError, admin_http, failed};
+use crate::admission::Decompressor;
 use crate::controller::ActiveController;
 use crate::controller_client::{
     BrokerLifecycle, ControllerChannel, RegistrationInfo, give_lease_back, join, stay,
@@ -34,8 +35,7 @@ use crate::readiness::Readiness;
 use crate::registry::{self, Registry, RegistryTasks};
 use crate::replica_manager::Checkpoints;
 use crate::security::Security;
-use crate::shard::decompression::Decompressor;
-use crate::shard::{Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
+use crate::shard::{Routers, Shard, ShardBuilder, Waiting, inboxes, load_shards, start_shards};
 use crate::tier::Tiers;
 use crate::{previous_broker_epoch, replication, tier};
 
@@ -74,7 +74,8 @@ pub(super) async fn begin(
     let metrics = Arc::new(Metrics::new(shard_count, &broker, &*world.clock));
     let logs = Arc::new(LogManager::new(Arc::clone(&node), metrics, log_dir, shard_count));
     let membership = Arc::new(BrokerLifecycle::new(Arc::clone(&node), incarnation));
-    let (inboxes, shards, replicas) = inboxes(shard_count);
+    let (inboxes, routers) = inboxes(shard_count);
+    let replicas = routers.replicas.clone();
 
     let controller =
         ActiveController::start(Arc::clone(&node), quorum, quorum_ref, logs.ignores_case);
@@ -100,10 +101,9 @@ pub(super) async fn begin(
         membership,
         controller,
         tiers,
-        shards,
-        replicas,
+        routers,
     };
-    let server = Arc::new(SocketServer::new(&builder.controller, builder.shards.clone()));
+    let server = Arc::new(SocketServer::new(&builder.controller, builder.routers.shards.clone()));
     let http_address = http.as_ref().map(|http| http.local());
     if let Some(http) = http {
         start_http(http, &builder, &server);
@@ -224,7 +224,8 @@ fn start_remote_storage(
 
 /// Runs the schema registry on the last shard. On the control thread, its TLS handshakes would delay heartbeats.
 fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Port>) {
-    let ShardBuilder { controller, registry, shards, .. } = builder.clone();
+    let ShardBuilder { controller, registry, routers: Routers { shards, .. }, .. } =
+        builder.clone();
     let incoming = port.zip(registry).map(|(port, registry)| port.start(registry));
     shards.shard(shards.len() - 1).send(Box::new(move |shard| {
         tasks.spawn(shard.registry_log(), ControllerChannel::new(&controller));
@@ -237,7 +238,14 @@ fn start_registry(builder: &ShardBuilder, tasks: RegistryTasks, port: Option<Por
 /// Serves the health checks and metrics.
 fn start_http(listener: Box<dyn world::Listener>, builder: &ShardBuilder, server: &SocketServer) {
     let ShardBuilder {
-        logs, membership, throttles, controller, tiers, group_memory, shards, ..
+        logs,
+        membership,
+        throttles,
+        controller,
+        tiers,
+        group_memory,
+        routers: Routers { shards, .. },
+        ..
     } = builder.clone();
     let readiness = Readiness::new(membership, logs.disk_failure.clone(), Arc::clone(&tiers));
     let exporter = Arc::new(Exporter {
@@ -277,7 +285,14 @@ async fn come_up(
     data_dir: &Path,
     waiting: Vec<Waiting>,
 ) -> Result<(), StartError> {
-    let ShardBuilder { logs, membership, controller, checkpoints, replicas, .. } = builder;
+    let ShardBuilder {
+        logs,
+        membership,
+        controller,
+        checkpoints,
+        routers: Routers { replicas, .. },
+        ..
+    } = builder;
     let node = &logs.node;
     let channel = ControllerChannel::new(controller);
     let epoch = join(membership, &channel, &who).await;
@@ -327,7 +342,8 @@ async fn admitted(membership: &BrokerLifecycle) {
 
 /// Serves clients once the groups of what this broker leads by now are read.
 async fn serve(builder: ShardBuilder) {
-    let ShardBuilder { logs, membership, controller, shards, .. } = builder;
+    let ShardBuilder { logs, membership, controller, routers: Routers { shards, .. }, .. } =
+        builder;
     let node = &logs.node;
     // The heartbeat response can arrive before the metadata that unfences this broker and makes it a leader.
     let is_behind = || {
@@ -339,7 +355,7 @@ async fn serve(builder: ShardBuilder) {
     }
     node.applied.reached(node.state().version).await;
     for index in 0..shards.len() {
-        let is_loaded = |shard: &Rc<Shard>| shard.coordinator.is_loaded();
+        let is_loaded = |shard: &Rc<Shard>| shard.groups.is_loaded();
         while shards.shard(index).call(is_loaded).await == Some(false)
             && logs.disk_failure.why().is_none()
         {

@@ -2,12 +2,8 @@
 //!
 //! This module builds the services and passes changes of the partition table on to them.
 
-pub(crate) mod decompression;
-pub(crate) mod groups;
-pub(crate) mod share;
+mod inbox;
 mod thread;
-pub(crate) mod transactions;
-pub(crate) mod validation;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,30 +12,30 @@ use std::sync::Arc;
 
 use config::BrokerConfig;
 use engine::TopicId;
-use engine::group::Groups;
 use engine::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use engine::session::{FetchSessions, SessionConfig};
 
-use self::decompression::Decompressor;
-use self::share::SharePartitions;
-use self::transactions::TransactionServices;
-use self::validation::Validation;
+use crate::admission::{Admission, Decompressor};
 use crate::controller::ActiveController;
 use crate::controller_client::{BrokerLifecycle, ControllerChannel};
-use crate::coordinator::Coordinator;
+use crate::coordinator::GroupCoordinator;
 use crate::ids::PartitionId;
 use crate::log_manager::LogManager;
 use crate::memory::Allowance;
 use crate::net::FrameBuffers;
 use crate::partition::{DirtyPartitions, PartitionRef};
+use crate::peer_connections::PeerConnections;
 use crate::registry::{self, Registry};
 use crate::replica_manager::{Checkpoints, PartitionListener, ReplicaManager, Throttles};
 use crate::replication::Replication;
 use crate::router::Router;
+use crate::share::{ShareDependencies, SharePartitions};
 use crate::tier::{RemoteLogManager, Tiers, begin_behind};
 use crate::trace::Tracer;
+use crate::transactions::TransactionManager;
 
-pub(crate) use self::thread::{Started, Waiting, inboxes, load_shards, start_shards};
+pub(crate) use self::inbox::{Routers, inboxes};
+pub(crate) use self::thread::{Started, Waiting, load_shards, start_shards};
 
 /// The broker-wide components that a new shard distributes among its services.
 #[derive(Clone)]
@@ -55,8 +51,7 @@ pub(crate) struct ShardBuilder {
     pub(crate) transaction_memory: Allowance,
     pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) decompressor: Arc<Decompressor>,
-    pub(crate) shards: Router<Shard>,
-    pub(crate) replicas: Router<ReplicaManager>,
+    pub(crate) routers: Routers,
 }
 
 impl ShardBuilder {
@@ -66,7 +61,7 @@ impl ShardBuilder {
         let broker = &state.settings.broker;
         let slots = usize::try_from(broker.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let sessions = SessionConfig {
-            max_sessions: slots.div_ceil(self.shards.len()),
+            max_sessions: slots.div_ceil(self.routers.shards.len()),
             ..SessionConfig::default()
         };
         Rc::new_cyclic(|shard: &Weak<Shard>| {
@@ -78,39 +73,58 @@ impl ShardBuilder {
                 self.checkpoints,
                 Weak::<Shard>::clone(shard),
             );
-            let channel = ControllerChannel::new(&self.controller);
+            let Self { tiers, registry, routers, .. } = self;
+            let channel = Rc::new(ControllerChannel::new(&self.controller));
+            let peers = Rc::new(PeerConnections::new(&replicas.node));
             let remote_log = Rc::new(RemoteLogManager::new(
                 Rc::clone(&replicas),
-                Arc::clone(&self.tiers),
+                Arc::clone(&tiers),
                 self.controller,
             ));
+            let groups = GroupCoordinator::for_groups(
+                &replicas,
+                Arc::clone(&tiers),
+                routers.groups,
+                self.group_memory,
+                self.offset_memory,
+            );
+            let transactions = TransactionManager::new(
+                &replicas,
+                &tiers,
+                &groups,
+                &peers,
+                (routers.transactions, routers.transaction_coordinators),
+                self.transaction_memory,
+            );
+            let admission = Admission::new(
+                &replicas,
+                &groups,
+                &transactions,
+                registry.clone(),
+                self.decompressor,
+                routers.admission,
+            );
+            let share = ShareDependencies {
+                replicas: Rc::clone(&replicas),
+                tiers,
+                groups: Rc::clone(&groups),
+                admission: Rc::clone(&admission),
+                controller: Rc::clone(&channel),
+                peers,
+            };
             Shard {
-                transactions: TransactionServices::new(
-                    shard,
-                    &replicas,
-                    &self.tiers,
-                    self.transaction_memory,
-                ),
-                coordinator: Coordinator::new(
-                    Rc::clone(&replicas),
-                    self.tiers,
-                    self.group_memory,
-                    |_, _| {},
-                )
-                .with_retained_memory(self.offset_memory),
+                share: SharePartitions::new(share, routers.share),
                 replication: Replication::new(Rc::clone(&replicas), Rc::clone(&remote_log)),
                 tracer: Tracer::new(&*replicas.node.world.dice, broker),
                 scratch: Rc::new(RefCell::new(FrameBuffers::new(frame_budget))),
                 sessions: RefCell::new(FetchSessions::new(sessions)),
                 news: RefCell::default(),
-                share: SharePartitions::default(),
-                validation: Validation::new(
-                    Arc::clone(&replicas.node),
-                    self.registry,
-                    self.decompressor,
-                ),
-                router: self.shards,
+                router: routers.shards,
                 replicas,
+                groups,
+                transactions,
+                admission,
+                registry,
                 remote_log,
                 channel,
             }
@@ -121,15 +135,17 @@ impl ShardBuilder {
 /// The services of one shard. Lives in an [`Rc`] on its thread.
 pub(crate) struct Shard {
     pub(crate) replicas: Rc<ReplicaManager>,
-    pub(crate) coordinator: Coordinator<Groups>,
-    pub(crate) transactions: TransactionServices,
-    pub(crate) share: SharePartitions,
-    pub(crate) validation: Validation,
+    pub(crate) groups: Rc<GroupCoordinator>,
+    pub(crate) transactions: Rc<TransactionManager>,
+    pub(crate) admission: Rc<Admission>,
+    pub(crate) share: Rc<SharePartitions>,
+    /// `None` while the schema registry is off.
+    pub(crate) registry: Option<Arc<Registry>>,
     replication: Replication,
     pub(crate) remote_log: Rc<RemoteLogManager>,
     pub(crate) router: Router<Self>,
     /// Carries this shard's client requests to the active controller.
-    pub(crate) channel: ControllerChannel,
+    pub(crate) channel: Rc<ControllerChannel>,
     pub(crate) tracer: Tracer,
     /// The read buffer that this shard's connections share.
     pub(crate) scratch: Rc<RefCell<FrameBuffers>>,
@@ -153,12 +169,7 @@ impl Shard {
         id: PartitionId,
         work: impl FnOnce(&Rc<Self>) -> R + Send + 'static,
     ) -> Option<R> {
-        let owner = id.shard(self.router.len());
-        if owner == self.replicas.index {
-            Some(work(self))
-        } else {
-            self.router.shard(owner).call(work).await
-        }
+        self.replicas.call_owner(self, &self.router, id, work).await
     }
 }
 
@@ -167,23 +178,23 @@ impl PartitionListener for Shard {
         let (id, key, is_leader, topic) = {
             let partition = partition.borrow();
             let topic = Arc::clone(&partition.name().topic);
-            (partition.id, partition.fetcher_key(), partition.is_leader(), topic)
+            (partition.id(), partition.fetcher_key(), partition.is_leader(), topic)
         };
         self.replication.assign(partition, key);
         begin_behind(&self.remote_log, partition);
-        let epoch = partition.borrow().settings.place.leader_epoch;
+        let epoch = partition.borrow().leader_epoch();
         self.share.follow_leadership(id, is_leader.then_some(epoch));
         match &*topic {
-            CONSUMER_OFFSETS => self.coordinator.follow_leadership(id, is_leader),
+            CONSUMER_OFFSETS => self.groups.follow_leadership(id, is_leader),
             TRANSACTION_STATE => self.transactions.coordinator.follow_leadership(id, is_leader),
             _ => {}
         }
     }
 
     fn on_removed(&self, partition: &PartitionRef) {
-        let id = partition.borrow().id;
+        let id = partition.borrow().id();
         self.replication.assign(partition, None);
-        self.coordinator.follow_leadership(id, false);
+        self.groups.follow_leadership(id, false);
         self.transactions.coordinator.follow_leadership(id, false);
         self.share.follow_leadership(id, None);
     }
@@ -193,7 +204,7 @@ impl PartitionListener for Shard {
     }
 
     fn on_topics_deleted(&self, topics: &[(Arc<str>, TopicId)]) {
-        self.coordinator.topics_deleted(topics);
+        self.groups.topics_deleted(topics);
         self.remote_log.tiers.forget_topics(topics.iter().map(|(_, id)| *id));
     }
 

@@ -6,19 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storage::Checkpoint;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use world::clock::LocalFuture;
 use world::tasks::{ShardHandle, spawn_local};
 
+use super::inbox::Inbox;
 use super::{Shard, ShardBuilder};
 use crate::controller::ActiveController;
 use crate::controller_client::ControllerChannel;
 use crate::log_manager::strays;
 use crate::metadata::State;
 use crate::net::{ConnectionQuotas, until_true};
-use crate::replica_manager::ReplicaManager;
-use crate::router::{Job, Router};
-use crate::{replication, tier};
+use crate::{replication, share, tier};
 
 /// Shards that run: when they end, and what they then say of their logs.
 pub(crate) type Started = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>;
@@ -27,30 +26,6 @@ pub(crate) type Started = Vec<(ShardHandle, oneshot::Receiver<Vec<Checkpoint>>)>
 pub(crate) struct Waiting {
     begin: oneshot::Sender<Arc<State>>,
     loaded: oneshot::Receiver<()>,
-}
-
-/// A job in a shard's inbox.
-pub(crate) enum Message {
-    Shard(Job<Shard>),
-    Replicas(Job<ReplicaManager>),
-}
-
-impl Message {
-    fn run(self, shard: &Rc<Shard>) {
-        match self {
-            Self::Shard(job) => job(shard),
-            Self::Replicas(job) => job(&shard.replicas),
-        }
-    }
-}
-
-pub(crate) type Inbox = mpsc::UnboundedReceiver<Message>;
-
-/// Creates an inbox for each shard, and the routers that send to them.
-#[expect(clippy::disallowed_methods, reason = "bounded by the requests in flight (ADR 0006)")]
-pub(crate) fn inboxes(count: usize) -> (Vec<Inbox>, Router<Shard>, Router<ReplicaManager>) {
-    let (senders, inboxes): (Vec<_>, _) = (0..count).map(|_| mpsc::unbounded_channel()).unzip();
-    (inboxes, Router::new(&senders, Message::Shard), Router::new(&senders, Message::Replicas))
 }
 
 /// Starts all shards of a broker.
@@ -138,7 +113,7 @@ async fn live_shard(
     }
     drain(&shard, &connections, &mut inbox).await;
     shard.share.close();
-    shard.coordinator.close();
+    shard.groups.close();
     shard.transactions.coordinator.close();
     shard.replication.close();
     let _ = closed.send(shard.replicas.close().await);
@@ -165,7 +140,7 @@ async fn load_shard(shard: &Rc<Shard>, controller: &Arc<ActiveController>, state
     ));
     spawn_local(tier::tend(Rc::clone(&shard.remote_log)));
     spawn_local(tier::scrub(Rc::clone(&shard.remote_log)));
-    spawn_local(super::share::resume_dead_letters(Rc::clone(shard)));
+    spawn_local(share::resume_dead_letters(Rc::clone(&shard.share)));
     spawn_local(Rc::clone(replicas).apply_metadata(state));
     if replicas.index == 0 {
         spawn_local(tier::pace(Arc::clone(&shard.remote_log.tiers), Arc::clone(&replicas.logs)));

@@ -56,7 +56,7 @@ async fn step(manager: &Rc<RemoteLogManager>, partition: &PartitionRef) -> Resul
         renew(manager, partition).await?;
     }
     if partition.borrow().lacks_tier() {
-        let (id, tier) = (partition.borrow().id, partition.borrow().settings.tier);
+        let (id, tier) = (partition.borrow().id(), partition.borrow().tier());
         // Metadata may come later than the leader's word.
         let Some(tier) = tier else { return Ok(()) };
         let (manifest, producers) = manager.tiers.end(id, tier).await?;
@@ -72,7 +72,7 @@ async fn renew(manager: &RemoteLogManager, partition: &PartitionRef) -> Result<(
     let (replicas, tiers) = (&manager.replicas, &manager.tiers);
     let mut facts = Facts::of(&partition.borrow());
     let (id, epoch, known) = (facts.id, facts.epoch, facts.tier);
-    let written = facts.epochs.epoch_of(partition.borrow().log.state().end() - 1);
+    let written = facts.epochs.epoch_of(partition.borrow().offsets().end - 1);
     if !tiers.is_on() {
         // New records would take the offsets of what the lost majority had uploaded.
         if facts.config.tiering.is_some() {

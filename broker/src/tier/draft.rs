@@ -80,17 +80,15 @@ pub(super) struct Facts {
 impl Facts {
     /// As they are now, for one who leads or is about to.
     pub(super) fn of(partition: &Partition) -> Self {
-        let (log, settings) = (&partition.log, &partition.settings);
         Self {
-            id: partition.id,
-            epoch: settings.place.leader_epoch,
-            tier: settings.tier,
-            // What is on local disk as well stays there until that is gone: it may be tiered again.
-            start: if settings.leaves_bucket { log.local_start() } else { log.state().start() },
-            here_alone: log.untiered_bytes(),
-            config: Arc::clone(&settings.log),
-            epochs: log.epochs().clone(),
-            hole: log.hole(),
+            id: partition.id(),
+            epoch: partition.leader_epoch(),
+            tier: partition.tier(),
+            start: partition.remote_start(),
+            here_alone: partition.local_only_bytes(),
+            config: Arc::clone(partition.log_config()),
+            epochs: partition.epochs().clone(),
+            hole: partition.missing_offsets(),
         }
     }
 }

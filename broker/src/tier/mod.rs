@@ -78,7 +78,7 @@ pub(crate) use cache::Load;
 pub(crate) use collect::collect;
 pub(crate) use owner::begin_life;
 pub(crate) use read::{Found, Question, Unread};
-pub(crate) use remote_log_manager::{RemoteLogManager, copies, is_tiered, sweep_soon, tend};
+pub(crate) use remote_log_manager::{RemoteLogManager, sweep_soon, tend};
 pub(crate) use requests::{Asked, Carrier};
 pub(crate) use restore::{former_cluster_id, mirror, restore};
 pub(crate) use scrub::scrub;

@@ -81,27 +81,11 @@ pub(crate) fn sweep_soon(
     if manager.tiers.is_on() {
         // Whoever has just begun to lead has no diary before.
         manager.look(partition);
-        let (id, now) = (partition.borrow().id, manager.replicas.now().tick);
+        let (id, now) = (partition.borrow().id(), manager.replicas.now().tick);
         manager.with_diary(id, |diary| diary.ask_for_sweep(now, tell));
         manager.look(partition);
     }
     told
-}
-
-/// Whether anything of a partition is in the bucket, or may get there.
-pub(crate) fn is_tiered(partition: &Partition) -> bool {
-    partition.settings.tier.is_some() || partition.settings.log.tiering.is_some()
-}
-
-/// Whether this broker is to copy the partition's segments.
-pub(crate) fn copies(partition: &Partition) -> bool {
-    partition.is_leader() && is_copied(partition)
-}
-
-/// Whether some broker is.
-fn is_copied(partition: &Partition) -> bool {
-    let copies = partition.settings.log.tiering.is_some_and(|tiering| tiering.copies);
-    copies && !partition.settings.is_copy
 }
 
 impl RemoteLogManager {
@@ -130,21 +114,17 @@ impl RemoteLogManager {
 
     /// Says whether the caller is to begin a turn: nobody else does from then on.
     fn is_due(&self, partition: &PartitionRef) -> bool {
-        if !is_tiered(&partition.borrow()) {
+        if !partition.borrow().is_tiered() {
             return false;
         }
         let (replicas, now) = (&self.replicas, self.replicas.now());
         let (start_moved, is_unnoted, must_roll) = {
             let mut partition = partition.borrow_mut();
-            let is_needed = self.compacts(&partition)
-                && is_copied(&partition)
-                && partition.settings.place.replicas.len() > 1;
-            partition.log.compact_before_copy(is_needed, now);
-            let age_ms = partition.settings.copy_lag_max_ms;
-            // Followers as well: what is not sealed cannot leave their disks.
-            let must_roll = is_copied(&partition) && partition.log.is_roll_due(age_ms, now);
+            let is_compacted = self.compacts(&partition);
+            partition.compact_before_upload(is_compacted, now);
+            let must_roll = partition.is_upload_roll_due(now);
             // A flush that ran at that moment has not written what was known of producers, and may be the last one.
-            let is_unnoted = partition.log.owes_snapshots();
+            let is_unnoted = partition.has_unwritten_snapshots();
             (partition.follow_tier(), is_unnoted, must_roll)
         };
         if let Some(removal) = start_moved {
@@ -162,12 +142,12 @@ impl RemoteLogManager {
         let may_lead = replicas.membership.may_lead(now);
         let partition = partition.borrow();
         // What a read-only copy shows is looked after by whose it is.
-        let may_tend = may_lead && !partition.settings.is_copy;
+        let may_tend = may_lead && !partition.is_read_only();
         let Some(epoch) = partition.leads_under().filter(|_| may_tend) else { return false };
         let tiers = &self.tiers;
         let new = || Diary::new(epoch, now.tick, tiers.grace + LOOK);
         let mut diaries = self.diaries.borrow_mut();
-        let diary = diaries.entry(partition.id).or_insert_with(new);
+        let diary = diaries.entry(partition.id()).or_insert_with(new);
         if diary.is_busy {
             return false;
         }
@@ -181,9 +161,9 @@ impl RemoteLogManager {
             diary.pass = None;
         }
         let is_due = diary.is_due(now.tick, compacts)
-            || partition.log.hole().is_some()
-            || tiers.repairs.next(partition.id).is_some()
-            || partition.log.is_copy_due(now);
+            || partition.missing_offsets().is_some()
+            || tiers.repairs.next(partition.id()).is_some()
+            || partition.is_upload_due(now);
         let rights = [Right::Get, Right::Put, Right::Upload];
         let rests = diary.rests(now.tick) || tiers.requests.rests(&rights);
         diary.is_busy = is_due && !rests;
@@ -191,12 +171,12 @@ impl RemoteLogManager {
     }
 
     fn compacts(&self, partition: &Partition) -> bool {
-        partition.settings.log.compact && self.replicas.node.state().settings.broker.cleaner_enable
+        partition.log_config().compact && self.replicas.node.state().settings.broker.cleaner_enable
     }
 
     /// Goes on as long as something is due. Others have their turns in between.
     async fn turn(&self, partition: &PartitionRef) {
-        let id = partition.borrow().id;
+        let id = partition.borrow().id();
         loop {
             let done = {
                 let _turn = self.turns.acquire().await;
@@ -220,7 +200,7 @@ impl RemoteLogManager {
     fn failed(&self, partition: &PartitionRef, error: &Undone) {
         let (replicas, partition) = (&self.replicas, partition.borrow());
         if let Undone::Segment(error) = error {
-            replicas.read_failed(partition.id, error);
+            replicas.read_failed(partition.id(), error);
         }
         let is_told = match error {
             // The cleaner was faster, and has left other files.
@@ -237,7 +217,7 @@ impl RemoteLogManager {
         let is_in_doubt = matches!(error, Undone::Uncommitted(_));
         let (error, now, grace) =
             (error.to_string(), replicas.node.now().tick, self.tiers.grace + LOOK);
-        self.with_diary(partition.id, |diary| {
+        self.with_diary(partition.id(), |diary| {
             if is_in_doubt {
                 diary.doubt(now, grace);
             }
@@ -318,7 +298,7 @@ impl RemoteLogManager {
             "cannot compact remote segments; will retry"
         );
         let (now, grace) = (replicas.node.now().tick, self.tiers.grace + LOOK);
-        self.with_diary(partition.id, |diary| diary.left_something(now, grace));
+        self.with_diary(partition.id(), |diary| diary.left_something(now, grace));
     }
 
     fn swept(&self, partition: &PartitionRef, swept: Result<(usize, Option<Duration>), String>) {
@@ -345,7 +325,7 @@ impl RemoteLogManager {
             }
         };
         let (swept, now) = (swept.map(|(count, _)| count), replicas.node.now().tick);
-        self.with_diary(partition.id, |diary| diary.swept(&swept, now, pause));
+        self.with_diary(partition.id(), |diary| diary.swept(&swept, now, pause));
     }
 
     /// Goes on to compact what is in the bucket, or has small segments there become one, if it is worth it. Says
@@ -383,7 +363,8 @@ impl RemoteLogManager {
                 };
                 let Some(plan) = draft.compaction().await? else { return Ok(false) };
                 let bytes_max = replicas.logs.cleaner_bytes_max();
-                let job = partition.borrow().log.bucket_pass(plan, self.replicas.now(), bytes_max);
+                let job =
+                    partition.borrow().remote_compaction_job(plan, self.replicas.now(), bytes_max);
                 // The plan is about the draft, whose chunks may have been opened for it.
                 Pass::new(job, turn, draft.has_changed)
             }
@@ -408,16 +389,16 @@ impl RemoteLogManager {
         let (replicas, now) = (&self.replicas, self.replicas.now());
         let partition = partition.borrow();
         let state = replicas.node.state();
-        let known = state.image.topic_by_id(partition.id.topic);
-        let known = known.and_then(|topic| topic.tiers.get(&partition.id.index));
+        let known = state.image.topic_by_id(partition.id().topic);
+        let known = known.and_then(|topic| topic.tiers.get(&partition.id().index));
         let leads = partition.is_leader() && replicas.membership.may_lead(now);
-        if !leads || known != partition.settings.tier.as_ref() {
+        if !leads || known != partition.tier().as_ref() {
             return Ok(None);
         }
         state.image.check_tiers()?;
         if state.image.life().is_none() {
             return Ok(None);
         }
-        Ok(Some((Facts::of(&partition), partition.log.copy_job(now))))
+        Ok(Some((Facts::of(&partition), partition.upload_job(now))))
     }
 }

@@ -58,18 +58,8 @@ impl Draft<'_> {
     ) -> Result<bool, Undone> {
         let (tiers, id, Stored { base: from, end: to, .. }) = (self.tiers, self.facts.id, damaged);
         let name = partition.borrow().name().clone();
-        // Local records that the bucket's compaction has removed must not return: their tombstones may be gone.
-        if partition
-            .borrow()
-            .log
-            .checkpoint()
-            .cleaned
-            .is_some_and(|it| it < self.manifest.cleaned())
-            && from < self.manifest.cleaned()
-        {
-            return Ok(false);
-        }
-        let Some(job) = partition.borrow().log.recopy_job(from..to) else { return Ok(false) };
+        let job = partition.borrow().reupload_job(from..to, self.manifest.cleaned());
+        let Some(job) = job else { return Ok(false) };
         while let Some(chunk) = self.manifest.last_chunk().filter(|chunk| chunk.end > from) {
             let object = tiers.requests.get(key(id, &chunk.name())).await;
             if matches!(object, Err(BucketError::NotFound(_))) {

@@ -94,8 +94,8 @@ async fn look_through(
 /// What is in the bucket, if this broker leads, and the bucket is its cluster's.
 fn led(partition: &PartitionRef) -> Option<(PartitionId, Tier)> {
     let partition = partition.borrow();
-    partition.leads_under().filter(|_| !partition.settings.is_copy)?;
-    Some((partition.id, partition.settings.tier?))
+    partition.leads_under().filter(|_| !partition.is_read_only())?;
+    Some((partition.id(), partition.tier()?))
 }
 
 /// Whether a segment still counts: what was replaced meanwhile may be gone.

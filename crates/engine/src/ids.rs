@@ -60,3 +60,16 @@ impl fmt::Display for ProducerId {
         self.0.fmt(f)
     }
 }
+
+/// A producer id at one epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProducerEpoch {
+    /// The producer id.
+    pub id: i64,
+    /// The epoch. No client gets `i16::MAX`, which is reserved for the last markers of an id.
+    pub epoch: i16,
+}
+
+/// Names one request of the host; its reply carries it back. Each token is answered exactly once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Token(pub u64);

@@ -25,5 +25,7 @@ pub mod telemetry;
 pub mod tier;
 pub mod txn;
 
-pub use ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
+pub use ids::{
+    BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Token, TopicId, TopicPartition,
+};
 pub use now::Now;

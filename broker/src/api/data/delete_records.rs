@@ -148,17 +148,16 @@ fn advance_here(
         if !partition.is_leader() || !replicas.membership.may_lead(replicas.now()) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if partition.log.failure().is_some() {
+        if partition.failure().is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let watermark = partition.log.state().high_watermark();
+        let watermark = partition.offsets().high_watermark;
         let to = if asked == -1 { watermark } else { asked };
         if !(0..=watermark).contains(&to) {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let removal = partition.log.advance_start(to);
-        partition.wake_all();
-        (partition.log.state().start(), removal)
+        let removal = partition.advance_start(to);
+        (partition.offsets().start, removal)
     };
     if let Some(job) = removal {
         // In the background, and not before the new start is on disk.

@@ -51,7 +51,7 @@ fn producers(
 ) -> Result<Vec<ProducerState>, ErrorCode> {
     let partition = replicas.partition(id).map_err(|missing| missing.code())?;
     let partition = partition.borrow();
-    let states = partition.log.producers().iter().filter_map(|(producer_id, producer)| {
+    let states = partition.producers().iter().filter_map(|(producer_id, producer)| {
         // A marker with a new epoch leaves no batch.
         let marker_ms = (producer.coordinator_epoch >= 0).then_some(producer.seen_ms);
         Some(ProducerState {

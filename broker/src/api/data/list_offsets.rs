@@ -197,37 +197,39 @@ fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Result<
     // The watermark of an earlier leader may be ahead of what is known here (KIP-207).
     let is_whole =
         matches!(ask.visible, Visible::End | Visible::ReplicaEnd) || partition.knows_watermark();
-    let epoch = partition.settings.place.leader_epoch;
-    let (log, state) = (&partition.log, partition.log.state());
+    let epoch = partition.leader_epoch();
+    let offsets = partition.offsets();
     let visible_end = match ask.visible {
-        Visible::Watermark => state.high_watermark(),
-        Visible::Stable => log.last_stable_offset(),
-        Visible::End | Visible::ReplicaEnd => state.end(),
+        Visible::Watermark => offsets.high_watermark,
+        Visible::Stable => offsets.last_stable,
+        Visible::End | Visible::ReplicaEnd => offsets.end,
     };
     Ok(match ask.question {
         Question::Latest if !is_whole => return Err(ErrorCode::OffsetNotAvailable),
         Question::Latest => {
             Found::Here(Offset { offset: visible_end, leader_epoch: epoch.0, ..Offset::NONE })
         }
-        Question::Earliest => at(&partition, state.start()),
-        Question::EarliestLocal => at(&partition, log.local_start()),
+        Question::Earliest => at(&partition, offsets.start),
+        Question::EarliestLocal => at(&partition, offsets.local_start),
         // As Kafka tells it where nothing is there, or is to be.
-        Question::LatestTiered | Question::EarliestPending if log.config().tiering.is_none() => {
+        Question::LatestTiered | Question::EarliestPending
+            if partition.log_config().tiering.is_none() =>
+        {
             Found::Here(Offset::NONE)
         }
-        Question::LatestTiered => match partition.settings.tier {
+        Question::LatestTiered => match partition.tier() {
             Some(tier) if tier.end > tier.start => at(&partition, tier.end - 1),
             Some(_) | None => Found::Here(Offset::NONE),
         },
         Question::EarliestPending => {
-            let end = partition.settings.tier.map_or(0, |tier| tier.end);
-            at(&partition, end.max(state.start()))
+            let end = partition.tier().map_or(0, |tier| tier.end);
+            at(&partition, end.max(offsets.start))
         }
         Question::Time(query) => {
-            let (start, local_start) = (state.start(), log.local_start());
-            let tier = partition.settings.tier.filter(|_| start < local_start);
+            let (start, local_start) = (offsets.start, offsets.local_start);
+            let (search, tier) = partition.search_timestamp(query);
             let tiered = tier.map(|tier| tier::Question { tier, query, start, local_start });
-            let search = Box::new(log.search_timestamp(query));
+            let search = Box::new(search);
             let absent = match query {
                 TimestampQuery::From(from) if from.max(start) < visible_end => ONLY_MARKERS,
                 _ => -1,
@@ -239,8 +241,8 @@ fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Result<
 
 /// An offset, and whose epoch it is of.
 fn at(partition: &Partition, offset: i64) -> Found {
-    let known = partition.log.epochs().epoch_of(offset);
-    let LeaderEpoch(leader_epoch) = known.unwrap_or(partition.settings.place.leader_epoch);
+    let known = partition.epochs().epoch_of(offset);
+    let LeaderEpoch(leader_epoch) = known.unwrap_or(partition.leader_epoch());
     Found::Here(Offset { offset, leader_epoch, ..Offset::NONE })
 }
 

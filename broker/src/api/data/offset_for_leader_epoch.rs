@@ -65,7 +65,7 @@ fn ask_here(replicas: &Rc<ReplicaManager>, id: PartitionId, ask: Ask) -> Found {
     let partition = partition.borrow();
     match refusal(replicas, &partition, ask.current_leader_epoch) {
         Some(code) => Err(code),
-        None => Ok(partition.log.end_offset_for_epoch(LeaderEpoch(ask.leader_epoch))),
+        None => Ok(partition.end_offset_for_epoch(LeaderEpoch(ask.leader_epoch))),
     }
 }
 

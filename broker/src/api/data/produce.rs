@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use engine::ProducerEpoch;
 use engine::log::AdmitError;
 use engine::metadata::is_internal;
-use engine::txn::ProducerEpoch;
 use storage::AppendError;
 use tokio::sync::oneshot;
 use wire::acl::{Operation, ResourceType};
@@ -26,12 +25,12 @@ use super::super::context::RequestContext;
 use super::super::txn::compatible;
 use super::super::{Body, number, reject, text};
 use super::leader_hint::Leaders;
+use crate::admission::ProducedBatch;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::net::Reply;
 use crate::partition::{Acks, AppendOutcome, Missing, Refused};
-use crate::shard::transactions::Writer;
-use crate::shard::validation::Produced;
+use crate::transactions::Writer;
 
 /// Answers name leaders from here on (KIP-951).
 const HINTS_SINCE: i16 = 10;
@@ -55,14 +54,14 @@ const AWAITED_MAX: usize = 1000;
 pub(crate) struct Awaited(BTreeMap<(i64, i16, Str, Uuid, i32), i32>);
 
 impl Awaited {
-    /// Takes note of a batch, and of where it goes or why it does not; its partition is given as the request names it.
-    /// If it is the next one behind an awaited one: the log that it goes to, and the header of the awaited one.
+    /// Records a batch with its destination or its error. The partition is identified as in the request.
+    /// Returns the header of an earlier, rejected batch that this one would overtake.
     fn overtaken(
         &mut self,
         header: &Header,
         (name, id, index): (&str, Uuid, i32),
         target: Result<PartitionId, ErrorCode>,
-    ) -> Option<(PartitionId, Header)> {
+    ) -> Option<Header> {
         if !header.has_producer() || (self.0.is_empty() && target.is_ok()) {
             return None;
         }
@@ -75,10 +74,10 @@ impl Awaited {
                 }
                 None
             }
-            Ok(log) => {
+            Ok(_) => {
                 // If this is one from before, its client counts anew.
                 let awaited = self.0.remove(&producer).filter(|awaited| *awaited < sequence)?;
-                Some((log, Header { base_sequence: awaited, ..*header }))
+                Some(Header { base_sequence: awaited, ..*header })
             }
             Err(_) => None,
         }
@@ -122,7 +121,7 @@ fn begin(call: &RequestContext, body: Body) -> Result<Begun, String> {
     let (acks, timeout_ms, wanted) = read(call, &frame, at)?;
     let mut parts = Vec::with_capacity(wanted.len());
     let (mut cut, frame_bytes) = (0, frame.len());
-    for Wanted { name, id, index, records, target, is_replicated, writer } in wanted {
+    for Wanted { name, id, index, records, target, is_replicated, writer, missed } in wanted {
         let sent = match (target, records) {
             (Err(code), _) => Err((code, None)),
             (Ok(_), None) => {
@@ -132,7 +131,9 @@ fn begin(call: &RequestContext, body: Body) -> Result<Begun, String> {
                 let _before = frame.split_to(range.start - cut);
                 let batch = storage::detached(frame.split_to(range.len()), frame_bytes);
                 cut = range.end;
-                Ok(append(call, target, writer, batch, acks))
+                let acks = if acks == -1 { Acks::All } else { Acks::Leader };
+                let produced = ProducedBatch { batch, acks, writer, missed };
+                Ok(call.shard().admission.produce(target, produced, &call.context.validation_work))
             }
         };
         parts.push(Part { name, id, index, is_replicated, sent });
@@ -148,6 +149,8 @@ struct Wanted {
     records: Option<Range<usize>>,
     /// Set for a transactional batch.
     writer: Option<Writer>,
+    /// An earlier batch that this one must not overtake.
+    missed: Option<Header>,
     is_replicated: bool,
     target: Result<PartitionId, ErrorCode>,
 }
@@ -209,11 +212,7 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                 Some(topic) => Ok(PartitionId { topic: topic.id, index: partition.index }),
             };
             let index = partition.index;
-            if let Some(header) = header
-                && let Some((log, first)) = awaited.overtaken(&header, (name, id, index), target)
-            {
-                call.replicas().route_refused(log, first);
-            }
+            let missed = header.and_then(|it| awaited.overtaken(&it, (name, id, index), target));
             let is_replicated =
                 topic.and_then(|it| it.partition(index)).is_some_and(|it| it.isr.len() > 1);
             Wanted {
@@ -223,23 +222,12 @@ fn read(call: &RequestContext, frame: &[u8], at: usize) -> Result<(i16, i32, Vec
                 index,
                 records: partition.records,
                 writer,
+                missed,
                 target,
             }
         })
         .collect();
     Ok((request.acks, request.timeout_ms, wanted))
-}
-
-fn append(
-    call: &RequestContext,
-    target: PartitionId,
-    writer: Option<Writer>,
-    batch: BytesMut,
-    acks: i16,
-) -> oneshot::Receiver<AppendOutcome> {
-    let acks = if acks == -1 { Acks::All } else { Acks::Leader };
-    Produced { id: target, writer, batch, acks }
-        .submit_in_order(call.shard(), &call.context.produce_queues)
 }
 
 async fn answer(call: RequestContext, parts: Vec<Part>, acks: i16, timeout: Duration) -> Reply {

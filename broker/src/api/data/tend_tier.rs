@@ -84,7 +84,7 @@ async fn verify(
 
 async fn sweep(call: &RequestContext, id: PartitionId) -> Result<TendTierResponse, Refused> {
     let ask = |shard: &Rc<Shard>, partition: &PartitionRef| {
-        let is_tiered = tier::is_tiered(&partition.borrow());
+        let is_tiered = partition.borrow().is_tiered();
         is_tiered.then(|| tier::sweep_soon(&shard.remote_log, partition))
     };
     let Some(told) = led(call, id, ask).await? else { return Ok(removed(0)) };
@@ -111,7 +111,7 @@ fn removed(count: usize) -> TendTierResponse {
 
 /// What is in the bucket of a partition that this broker leads.
 async fn tier_of(call: &RequestContext, id: PartitionId) -> Result<Option<Tier>, Refused> {
-    led(call, id, |_, partition| partition.borrow().settings.tier).await
+    led(call, id, |_, partition| partition.borrow().tier()).await
 }
 
 /// Runs `work` where the partition is, if this broker leads it.

@@ -1,6 +1,6 @@
 //! Answers ApiKey 68, ConsumerGroupHeartbeat (KIP-848).
 
-use engine::group::{Reply, Request};
+use engine::group::ConsumerHeartbeat;
 use wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::super::context::RequestContext;
@@ -16,12 +16,10 @@ pub(crate) async fn handle(
         request.member_id = format!("{:016x}{:016x}", random(), random()).into();
     }
     let group = request.group_id.clone();
-    let reply =
-        heartbeat(&call, &group, |caller| Request::ConsumerHeartbeat(Box::new(request), caller));
+    let reply = heartbeat(&call, &group, |caller| ConsumerHeartbeat(request, caller));
     let Failure(error_code, error_message) = match reply.await {
-        Ok(Reply::ConsumerHeartbeat(Ok(response))) => return response,
-        Ok(Reply::ConsumerHeartbeat(Err(error))) => error.into(),
-        Ok(_) => unreachable!("the reply matches the request"),
+        Ok(Ok(response)) => return response,
+        Ok(Err(error)) => error.into(),
         Err(failure) => failure,
     };
     ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() }

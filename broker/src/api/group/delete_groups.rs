@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use engine::group::{Reply, Request};
+use engine::group::DeleteGroup;
 use wire::delete_groups::response::DeletableGroupResult;
 use wire::{DeleteGroupsRequest, DeleteGroupsResponse, ErrorCode, Str};
 
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
-use crate::shard::groups::ask;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -23,11 +22,10 @@ pub(crate) async fn handle(
         if !seen.insert(group_id.clone()) {
             continue;
         }
-        let delete = Request::DeleteGroup(Arc::from(&*group_id));
-        let code = match ask(call.shard(), &group_id, delete).await {
-            Ok(Reply::DeleteGroup(Ok(()))) => ErrorCode::None,
-            Ok(Reply::DeleteGroup(Err(error))) => KafkaCode::code(&error),
-            Ok(_) => unreachable!("a deletion is answered as a deletion"),
+        let delete = DeleteGroup(Arc::from(&*group_id));
+        let code = match call.groups().request(&group_id, delete).await {
+            Ok(Ok(())) => ErrorCode::None,
+            Ok(Err(error)) => KafkaCode::code(&error),
             Err(unavailable) => unavailable.code(),
         };
         let error_message = (code != ErrorCode::None).then(|| Str::from_static(code.text()));

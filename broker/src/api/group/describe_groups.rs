@@ -11,7 +11,6 @@ use wire::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, Str};
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
-use crate::shard::groups::look;
 
 /// A group that does not exist is an error, from here on (KIP-1043); before, it is `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
@@ -28,7 +27,7 @@ pub(crate) async fn handle(
             continue;
         }
         let asked: Arc<str> = Arc::from(&*group_id);
-        let seen = look(call.shard(), &group_id, move |groups| groups.describe(&asked)).await;
+        let seen = call.groups().read(&group_id, move |groups| groups.describe(&asked)).await;
         let mut described = match seen {
             Ok(Some(description)) => describe(description),
             Ok(None) => missing(&group_id, call.version),

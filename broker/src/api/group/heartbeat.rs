@@ -9,7 +9,6 @@ use super::super::context::RequestContext;
 use super::super::number;
 use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
-use crate::shard::groups::look;
 
 pub(crate) async fn handle(call: RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let alive = Alive {
@@ -21,7 +20,7 @@ pub(crate) async fn handle(call: RequestContext, request: HeartbeatRequest) -> H
         },
     };
     let now = call.now();
-    let heard = look(call.shard(), &request.group_id, move |groups| groups.heartbeat(&alive, now));
+    let heard = call.groups().read(&request.group_id, move |groups| groups.heartbeat(&alive, now));
     let code = match heard.await {
         Ok(Ok(())) => ErrorCode::None,
         Ok(Err(error)) => KafkaCode::code(&error),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::group::{Caller, Groups, HeartbeatError, Reply, Request};
+use engine::group::{Caller, Groups, HeartbeatError, TypedRequest};
 use wire::acl::ResourceType;
 use wire::{ErrorCode, Str};
 
@@ -12,7 +12,6 @@ use super::super::{number, text};
 use super::join_group::java_address;
 use crate::coordinator::{Unavailable, within};
 use crate::errors::KafkaCode;
-use crate::shard::groups::{ask, look};
 
 /// The error code and message of a response.
 pub(super) struct Failure(pub(super) i16, pub(super) Option<Str>);
@@ -30,18 +29,18 @@ impl From<HeartbeatError> for Failure {
 }
 
 /// Sends a heartbeat to the group's coordinator. The reply comes once its records are committed.
-pub(super) async fn heartbeat(
+pub(super) async fn heartbeat<R: TypedRequest>(
     call: &RequestContext,
     group: &str,
-    request: impl FnOnce(Caller) -> Request,
-) -> Result<Reply, Failure> {
+    request: impl FnOnce(Caller) -> R,
+) -> Result<R::Reply, Failure> {
     let caller = Caller {
         client_id: call.client_id.clone().unwrap_or_default(),
         client_host: java_address(call.context.peer.ip()).into(),
         principal: call.restricted_principal(),
-        available_bytes: call.shard().coordinator.memory.free(),
+        available_bytes: call.groups().memory.free(),
     };
-    let reply = ask(call.shard(), group, request(caller));
+    let reply = call.groups().request(group, request(caller));
     Ok(within(&*call.node().world.clock, commit_timeout(call), reply).await?)
 }
 
@@ -57,7 +56,7 @@ pub(super) async fn describe_each<T: Send + 'static>(
     let mut results = Vec::new();
     for id in ids {
         let key = id.clone();
-        let result = match look(call.shard(), &id, move |groups| describe(groups, &key)).await {
+        let result = match call.groups().read(&id, move |groups| describe(groups, &key)).await {
             _ if id.is_empty() => Err(Failure(number(ErrorCode::InvalidGroupId), None)),
             Ok(Some(group)) => {
                 Ok((group, call.authorized_operations(with_operations, ResourceType::Group, &id)))

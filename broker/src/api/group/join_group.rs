@@ -5,23 +5,21 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::group::{JoinReply, JoinRequest, Reply, Request};
+use engine::group::{JoinReply, JoinRequest};
 use wire::join_group::response::JoinGroupResponseMember;
 use wire::{ErrorCode, JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
-use crate::shard::groups::ask;
 
 pub(crate) async fn handle(call: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let asked = read(&call, &request);
     // The answer may be long in coming, and nobody counts the frame any more.
     drop(request);
     let (group, member_id) = (Arc::clone(&asked.group), Arc::clone(&asked.member_id));
-    match ask(call.shard(), &group, Request::Join(asked)).await {
-        Ok(Reply::Join(reply)) => answer(reply, call.version),
-        Ok(_) => unreachable!("a join is answered as a join"),
+    match call.groups().request(&group, asked).await {
+        Ok(reply) => answer(reply, call.version),
         Err(unavailable) => refused(unavailable.code(), Str::from(&*member_id), call.version),
     }
 }
@@ -50,7 +48,7 @@ fn read(call: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
         require_member_id: call.version >= 4,
         supports_skip_assignment: call.version >= 9,
         fresh_id,
-        room_bytes: call.shard().coordinator.memory.free(),
+        room_bytes: call.groups().memory.free(),
     }
 }
 

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use engine::group::{GroupError, LeaveReply, LeaveRequest, LeavingMember, Reply, Request};
+use engine::group::{GroupError, LeaveReply, LeaveRequest, LeavingMember};
 use wire::leave_group::response::MemberResponse;
 use wire::{ErrorCode, LeaveGroupRequest, LeaveGroupResponse, Str};
 
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
-use crate::shard::groups::ask;
 
 /// Many members in one request, from here on.
 const MANY_SINCE: i16 = 3;
@@ -25,9 +24,8 @@ pub(crate) async fn handle(call: RequestContext, request: LeaveGroupRequest) -> 
         vec![LeavingMember { member_id: Arc::from(&*request.member_id), instance_id: None }]
     };
     let leave = LeaveRequest { group: Arc::from(&*request.group_id), members };
-    match ask(call.shard(), &request.group_id, Request::Leave(leave)).await {
-        Ok(Reply::Leave(reply)) => answer(reply, call.version),
-        Ok(_) => unreachable!("a leave is answered as a leave"),
+    match call.groups().request(&request.group_id, leave).await {
+        Ok(reply) => answer(reply, call.version),
         Err(unavailable) => {
             LeaveGroupResponse { error_code: number(unavailable.code()), ..Default::default() }
         }

@@ -16,8 +16,8 @@ pub(crate) async fn handle(call: RequestContext, request: ListGroupsRequest) -> 
     let (mut groups, mut error_code) = (Vec::new(), 0);
     for index in 0..call.shard().router.len() {
         let list = |shard: &Rc<Shard>| {
-            let listed = shard.coordinator.look_at_all(Groups::list);
-            listed.map(|listed| (listed, shard.coordinator.has_unreadable()))
+            let listed = shard.groups.look_at_all(Groups::list);
+            listed.map(|listed| (listed, shard.groups.has_unreadable()))
         };
         let listed = if index == call.replicas().index {
             Some(list(call.shard()))

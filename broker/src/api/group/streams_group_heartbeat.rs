@@ -1,6 +1,7 @@
 //! Answers ApiKey 88, StreamsGroupHeartbeat (KIP-1071), and creates missing internal topics with the caller's rights.
 
-use engine::group::{Reply, Request, StreamsReply};
+use engine::group::StreamsHeartbeat;
+use engine::group::StreamsReply;
 use wire::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::super::context::RequestContext;
@@ -11,15 +12,13 @@ pub(crate) async fn handle(
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
     let group = request.group_id.clone();
-    let reply =
-        heartbeat(&call, &group, |caller| Request::StreamsHeartbeat(Box::new(request), caller));
+    let reply = heartbeat(&call, &group, |caller| StreamsHeartbeat(request, caller));
     let Failure(error_code, error_message) = match reply.await {
-        Ok(Reply::StreamsHeartbeat(Ok(mut reply))) => {
+        Ok(Ok(mut reply)) => {
             create_internal_topics(&call, &mut reply).await;
             return reply.response;
         }
-        Ok(Reply::StreamsHeartbeat(Err(error))) => error.into(),
-        Ok(_) => unreachable!("the reply matches the request"),
+        Ok(Err(error)) => error.into(),
         Err(failure) => failure,
     };
     StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::group::{MemberRef, Reply, Request, SyncRequest};
+use engine::group::{MemberRef, SyncRequest};
 use wire::{ErrorCode, Str, SyncGroupRequest, SyncGroupResponse};
 
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::coordinator::Unavailable;
 use crate::errors::KafkaCode;
-use crate::shard::groups::ask;
 
 pub(crate) async fn handle(call: RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     let refused = |code| SyncGroupResponse { error_code: number(code), ..empty() };
@@ -22,15 +21,14 @@ pub(crate) async fn handle(call: RequestContext, request: SyncGroupRequest) -> S
     // The answer may be long in coming, and nobody counts the frame any more.
     drop(request);
     let group = Arc::clone(&asked.group);
-    match ask(call.shard(), &group, Request::Sync(asked)).await {
-        Ok(Reply::Sync(Ok(reply))) => SyncGroupResponse {
+    match call.groups().request(&group, asked).await {
+        Ok(Ok(reply)) => SyncGroupResponse {
             protocol_type: reply.protocol_type.as_deref().map(Str::from),
             protocol_name: reply.protocol_name.as_deref().map(Str::from),
             assignment: reply.assignment,
             ..empty()
         },
-        Ok(Reply::Sync(Err(error))) => refused(KafkaCode::code(&error)),
-        Ok(_) => unreachable!("a sync is answered as a sync"),
+        Ok(Err(error)) => refused(KafkaCode::code(&error)),
         Err(unavailable) => refused(code(unavailable)),
     }
 }

@@ -4,9 +4,7 @@
 use std::sync::Arc;
 
 use engine::TopicPartition;
-use engine::group::{
-    CommitReply, CommitRequest, GroupError, MemberRef, OffsetToCommit, Reply, Request,
-};
+use engine::group::{CommitReply, CommitRequest, GroupError, MemberRef, OffsetToCommit};
 use engine::metadata::Topic;
 use wire::offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::offset_commit::response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -18,7 +16,6 @@ use super::commit_timeout;
 use crate::coordinator::within;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
-use crate::shard::groups::ask;
 
 /// Topics are named by their ids, from here on.
 const IDS_SINCE: i16 = 10;
@@ -106,12 +103,11 @@ async fn commit(
         retention_ms: (request.retention_time_ms != -1).then_some(request.retention_time_ms),
         offsets,
     };
-    let asked = ask(call.shard(), &request.group_id, Request::Commit(commit));
+    let asked = call.groups().request(&request.group_id, commit);
     match within(&*call.node().world.clock, commit_timeout(call), asked).await {
-        Ok(Reply::Commit(CommitReply { partitions })) => {
+        Ok(CommitReply { partitions }) => {
             Ok(partitions.into_iter().map(|(_, error)| code(error, call.version)).collect())
         }
-        Ok(_) => unreachable!("a commit is answered as a commit"),
         Err(unavailable) => Err(unavailable.code()),
     }
 }

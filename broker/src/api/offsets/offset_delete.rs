@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use engine::TopicPartition;
-use engine::group::{DeleteOffsetsRequest, Reply, Request};
+use engine::group::DeleteOffsetsRequest;
 use wire::offset_delete::response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use wire::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
-use crate::shard::groups::ask;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -65,17 +64,16 @@ async fn delete(
         return Err(ErrorCode::InvalidGroupId);
     }
     let group = Arc::from(&*request.group_id);
-    let delete = Request::DeleteOffsets(DeleteOffsetsRequest { group, partitions });
-    match ask(call.shard(), &request.group_id, delete).await {
-        Ok(Reply::DeleteOffsets(Ok(deleted))) => {
+    let delete = DeleteOffsetsRequest { group, partitions };
+    match call.groups().request(&request.group_id, delete).await {
+        Ok(Ok(deleted)) => {
             let codes = deleted
                 .partitions
                 .iter()
                 .map(|(_, error)| error.as_ref().map_or(ErrorCode::None, KafkaCode::code));
             Ok(codes.collect())
         }
-        Ok(Reply::DeleteOffsets(Err(error))) => Err(KafkaCode::code(&error)),
-        Ok(_) => unreachable!("a deletion is answered as a deletion"),
+        Ok(Err(error)) => Err(KafkaCode::code(&error)),
         Err(unavailable) => Err(unavailable.code()),
     }
 }

@@ -24,7 +24,6 @@ use super::commit_timeout;
 use crate::coordinator::{Unavailable, within};
 use crate::errors::KafkaCode;
 use crate::metadata::State;
-use crate::shard::groups::{look, settle};
 
 /// An error of the whole group has a place of its own, from here on.
 const GROUP_ERROR_SINCE: i16 = 2;
@@ -118,10 +117,10 @@ async fn fetch(
     };
     let id: Arc<str> = Arc::from(group);
     if require_stable {
-        let settled = settle(call.shard(), &id, &wanted);
+        let settled = call.groups().wait_until_stable(&id, &wanted);
         within(&*call.node().world.clock, commit_timeout(call), settled).await.map_err(code)?;
     }
-    let fetched = look(call.shard(), group, move |groups| {
+    let fetched = call.groups().read(group, move |groups| {
         groups.check_offset_fetch(&id, &member_id, epoch).map_err(|it| KafkaCode::code(&it))?;
         let unstable = if require_stable { groups.unstable_offsets(&id) } else { BTreeSet::new() };
         Ok::<_, ErrorCode>((groups.fetch_offsets(&id, &wanted), unstable))

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use engine::TopicPartition;
-use engine::group::{Reply, Request, ResetMode, ResetReply, ResetRequest, ResetTarget};
+use engine::group::{ResetMode, ResetReply, ResetRequest, ResetTarget};
 use wire::reset_group_offsets::response::{ResetPartitionResult, ResetTopicResult};
 use wire::{ErrorCode, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, Str};
 
@@ -12,7 +12,6 @@ use super::super::context::RequestContext;
 use super::super::number;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
-use crate::shard::groups::ask;
 
 /// What a request asks for, or which partitions do not exist.
 enum Read {
@@ -39,10 +38,10 @@ pub(crate) async fn handle(
         Read::Reset(reset) => reset,
         Read::Invalid(why) => return refused(ErrorCode::InvalidRequest, &why),
         Read::Unknown { topics, probe } => {
-            match ask(call.shard(), &request.group_id, Request::Reset(probe)).await {
-                Ok(Reply::Reset(Ok(done))) => return answer(&done),
+            match call.groups().request(&request.group_id, probe).await {
+                Ok(Ok(done)) => return answer(&done),
                 // The journal has no such reset.
-                Ok(_) => {}
+                Ok(Err(_)) => {}
                 Err(unavailable) => return refused(unavailable.code(), &unavailable.to_string()),
             }
             let why = "some of the partitions do not exist: nothing was reset";
@@ -52,13 +51,12 @@ pub(crate) async fn handle(
             };
         }
     };
-    match ask(call.shard(), &request.group_id, Request::Reset(reset)).await {
-        Ok(Reply::Reset(Ok(reply))) => answer(&reply),
-        Ok(Reply::Reset(Err(error))) => {
+    match call.groups().request(&request.group_id, reset).await {
+        Ok(Ok(reply)) => answer(&reply),
+        Ok(Err(error)) => {
             let code = KafkaCode::code(&error);
             refused(code, code.text())
         }
-        Ok(_) => unreachable!("a reset is answered as a reset"),
         Err(unavailable) => refused(unavailable.code(), &unavailable.to_string()),
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn handle(
     let session = &call.context.session;
     let request =
         || Request { method: method.to_string(), target: target.to_string(), body: body.to_vec() };
-    let Response { status, body } = match call.shard().validation.registry.as_ref() {
+    let Response { status, body } = match call.shard().registry.as_ref() {
         None => ApiError::new(501, DISABLED).into(),
         Some(_) if body.len() + target.len() > Request::BODY_BYTES_MAX => {
             ApiError::too_large().into()

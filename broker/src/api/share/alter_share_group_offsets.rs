@@ -12,7 +12,6 @@ use wire::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorC
 
 use super::split;
 use crate::api::context::RequestContext;
-use crate::shard::share::coordinate;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -48,7 +47,7 @@ pub(crate) async fn handle(
         });
     }
     let result =
-        coordinate(call.shard(), &request.group_id, move |step| step.alter_offsets(&offsets));
+        call.groups().share_step(&request.group_id, move |step| step.alter_offsets(&offsets));
     let (responses, error_code, error_message) = split(result.await.map(|()| responses));
     AlterShareGroupOffsetsResponse { error_code, error_message, responses, ..Default::default() }
 }

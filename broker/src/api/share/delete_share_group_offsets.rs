@@ -7,7 +7,6 @@ use wire::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, Erro
 
 use super::split;
 use crate::api::context::RequestContext;
-use crate::shard::share::coordinate;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -29,7 +28,7 @@ async fn delete(
     let resolved: Vec<_> = request.topics.iter().map(|it| resolve(&it.topic_name)).collect();
     let ids = resolved.iter().flatten().copied().collect();
     let deleted =
-        coordinate(call.shard(), &request.group_id, move |step| step.delete_offsets(&ids)).await?;
+        call.groups().share_step(&request.group_id, move |step| step.delete_offsets(&ids)).await?;
     let topics = request.topics.into_iter().zip(resolved).map(|(topic, id)| {
         let (topic_id, error_code, error_message) = split(match id {
             Ok(id) if deleted.contains(&id) => Ok(id),

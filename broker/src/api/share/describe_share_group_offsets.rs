@@ -25,7 +25,6 @@ use super::split;
 use crate::api::context::RequestContext;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::shard::groups::look;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -63,7 +62,7 @@ async fn describe(
     }
     let (state, id) = (call.state(), request.group_id.clone());
     // As in Kafka, a missing group has no offsets.
-    let positions = look(call.shard(), &request.group_id, move |groups| {
+    let positions = call.groups().read(&request.group_id, move |groups| {
         let Ok(group) = groups.share_group(&id) else { return Default::default() };
         let pending =
             |it: &Position| group.pending_dead_letters((it.topic_id, it.partition.partition));
@@ -138,9 +137,9 @@ async fn end_offsets(
     }
     for id in by_leader.remove(&Some(call.node().id)).into_iter().flatten().map(id_of) {
         let end = call.shard().on_owner(id, move |shard| {
-            let replica = shard.led_log(id).ok()?;
+            let replica = shard.share.led_log(id).ok()?;
             let replica = replica.borrow();
-            replica.knows_watermark().then(|| (id, replica.log.state().high_watermark()))
+            replica.knows_watermark().then(|| (id, replica.offsets().high_watermark))
         });
         ends.extend(end.await.flatten());
     }
@@ -161,13 +160,8 @@ async fn ask_leader(call: &RequestContext, led: &[&Position]) -> Vec<(PartitionI
     });
     let request =
         ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
-    let response = call
-        .shard()
-        .share
-        .peers
-        .ask(call.node(), id_of(led[0]), &request)
-        .await
-        .unwrap_or_default();
+    let response =
+        call.shard().share.send_to_leader(id_of(led[0]), &request).await.unwrap_or_default();
     let state = call.state();
     let topics = response
         .topics

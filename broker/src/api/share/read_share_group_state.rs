@@ -6,7 +6,6 @@ use wire::{ErrorCode, ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
 use super::split;
 use crate::api::context::RequestContext;
-use crate::shard::share::coordinate;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -19,7 +18,8 @@ pub(crate) async fn handle(
             let (key, epoch) = ((topic.topic_id, it.partition), LeaderEpoch(it.leader_epoch));
             let ((state_epoch, snapshot), error_code, error_message) = split(match is_broker {
                 true => {
-                    coordinate(call.shard(), &request.group_id, move |step| step.claim(key, epoch))
+                    call.groups()
+                        .share_step(&request.group_id, move |step| step.claim(key, epoch))
                         .await
                 }
                 false => Err(ErrorCode::ClusterAuthorizationFailed.into()),

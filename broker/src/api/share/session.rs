@@ -11,10 +11,11 @@ use wire::acl::{Operation, ResourceType};
 use wire::{ErrorCode, Str};
 
 use crate::api::context::{Apis, RequestContext};
+use crate::coordinator::SHARE_WRITE_TIMEOUT;
 use crate::ids::PartitionId;
 use crate::router::Router;
 use crate::shard::Shard;
-use crate::shard::share::{Stored, WRITE_TIMEOUT};
+use crate::share::Stored;
 
 /// A result for each partition of a request.
 pub(super) type ByPartition<T> = BTreeMap<PartitionKey, Result<T, ShareError>>;
@@ -115,8 +116,10 @@ pub(super) async fn acknowledge(
     for (key, acks) in distinct {
         let result = async {
             let (id, acks, session) = (resolve(call, key)?, acks?, session.clone());
-            let result =
-                call.shard().on_owner(id, move |shard| shard.acknowledge(id, &session, &acks));
+            let result = call
+                .shard()
+                .share
+                .on_owner(id, move |owner| owner.acknowledge(id, &session, &acks));
             result.await.ok_or(ErrorCode::NotLeaderOrFollower)?
         };
         applied.insert(key, result.await);
@@ -136,7 +139,7 @@ pub(super) async fn confirm(
             Ok(stored) => tokio::select! {
                 biased;
                 result = stored => result.map_err(|_| ErrorCode::NotLeaderOrFollower.into()),
-                () = call.node().world.clock.sleep_until(call.began + WRITE_TIMEOUT) => {
+                () = call.node().world.clock.sleep_until(call.began + SHARE_WRITE_TIMEOUT) => {
                     Err(ErrorCode::RequestTimedOut.into())
                 }
             },

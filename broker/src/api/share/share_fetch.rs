@@ -29,7 +29,7 @@ use crate::memory::Held;
 use crate::net::Reply;
 use crate::partition::FetchWait;
 use crate::shard::Shard;
-use crate::shard::share::ShareRead;
+use crate::share::ShareRead;
 
 /// The acquire mode in which `max_records` is never exceeded.
 const RECORD_LIMIT: i8 = 1;
@@ -292,7 +292,7 @@ async fn acquire_on(
 ) -> ByPartition<Acquired> {
     let mut found = ByPartition::new();
     for (id, is_new) in partitions {
-        let result = read.acquire(shard, id, is_new).await;
+        let result = read.acquire(&shard.share, id, is_new).await;
         if !result.as_ref().is_ok_and(|it| it.ranges.is_empty()) {
             found.insert((id.topic, id.index), result);
         }

@@ -11,7 +11,6 @@ use wire::{ErrorCode, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str
 use super::split;
 use crate::api::context::RequestContext;
 use crate::errors::KafkaCode;
-use crate::shard::groups::look;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -38,9 +37,9 @@ async fn describe(call: &RequestContext, id: &Str) -> Result<DescribedGroup, Sha
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
     let (state, owned) = (call.state(), id.clone());
-    let group = look(call.shard(), id, move |groups| {
-        groups.share_group(&owned).map(|it| it.describe(&state.image))
-    });
+    let group = call
+        .groups()
+        .read(id, move |groups| groups.share_group(&owned).map(|it| it.describe(&state.image)));
     let group = group.await.map_err(|it| it.code())??;
     let mut topics = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
     if !topics.all(|it| call.allows(Describe, Topic, &it.topic_name)) {

@@ -5,7 +5,6 @@ use wire::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use super::split;
 use crate::api::context::RequestContext;
 use crate::api::group::join_group::java_address;
-use crate::shard::share::coordinate;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -14,7 +13,7 @@ pub(crate) async fn handle(
     let (group, client_id) = (request.group_id.clone(), call.client_id.clone().unwrap_or_default());
     let host = java_address(call.context.peer.ip());
     let result =
-        coordinate(call.shard(), &group, move |step| step.heartbeat(&request, &client_id, &host));
+        call.groups().share_step(&group, move |step| step.heartbeat(&request, &client_id, &host));
     let (response, error_code, error_message) = split(result.await);
     ShareGroupHeartbeatResponse { error_code, error_message, ..response }
 }

@@ -6,7 +6,6 @@ use wire::{ErrorCode, WriteShareGroupStateRequest, WriteShareGroupStateResponse}
 
 use super::split;
 use crate::api::context::RequestContext;
-use crate::shard::share::coordinate;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -25,10 +24,11 @@ pub(crate) async fn handle(
                 _ if !is_broker => Err(ErrorCode::ClusterAuthorizationFailed.into()),
                 None => Err(ShareError::invalid("inconsistent state batches")),
                 Some(snapshot) => {
-                    coordinate(call.shard(), &request.group_id, move |step| {
-                        step.store(key, version, snapshot)
-                    })
-                    .await
+                    call.groups()
+                        .share_step(&request.group_id, move |step| {
+                            step.store(key, version, snapshot)
+                        })
+                        .await
                 }
             });
             result.partitions.push(PartitionResult {

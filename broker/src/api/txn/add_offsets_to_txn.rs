@@ -1,8 +1,9 @@
 //! Answers ApiKey 25, AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
 
+use engine::ProducerEpoch;
 use engine::TopicPartition;
 use engine::metadata::CONSUMER_OFFSETS;
-use engine::txn::{Operation, ProducerEpoch};
+use engine::txn::Operation;
 use wire::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ErrorCode};
 
 use super::super::context::RequestContext;

@@ -7,7 +7,7 @@ use wire::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ErrorCode};
 
 use super::super::context::RequestContext;
 use super::{CONCURRENCY, compatible};
-use crate::shard::transactions::add_partitions;
+use crate::transactions::add_partitions;
 
 pub(in crate::api) const BROKERS_SINCE: i16 = 4;
 
@@ -38,7 +38,7 @@ async fn add(
     call: &RequestContext,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    let mut result = add_partitions(call.shard(), transaction).await;
+    let mut result = add_partitions(&call.shard().transactions, transaction).await;
     for partition in result.topic_results.iter_mut().flat_map(|it| &mut it.results_by_partition) {
         partition.partition_error_code = compatible(call, partition.partition_error_code);
     }

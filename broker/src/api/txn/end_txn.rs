@@ -1,6 +1,7 @@
 //! Answers ApiKey 26, EndTxn, once the decision is replicated. The markers follow asynchronously.
 
-use engine::txn::{Operation, ProducerEpoch};
+use engine::ProducerEpoch;
+use engine::txn::Operation;
 use wire::{EndTxnRequest, EndTxnResponse};
 
 use super::super::context::RequestContext;

@@ -3,7 +3,8 @@
 //! A producer without a transactional id that comes back with an old id (KIP-360) gets a new one, as
 //! in Kafka: nothing ties it to the old.
 
-use engine::txn::{Operation, ProducerEpoch};
+use engine::ProducerEpoch;
+use engine::txn::Operation;
 use wire::{ErrorCode, InitProducerIdRequest, InitProducerIdResponse};
 
 use super::super::context::RequestContext;

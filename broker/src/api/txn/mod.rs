@@ -9,12 +9,12 @@ pub(super) mod list_transactions;
 pub(super) mod txn_offset_commit;
 pub(super) mod write_txn_markers;
 
-use engine::txn::{Operation, ProducerEpoch, TxnError};
+use engine::ProducerEpoch;
+use engine::txn::{Operation, TxnError};
 use wire::{ApiKey, ErrorCode};
 
 use super::context::RequestContext;
 use crate::errors::KafkaCode;
-use crate::shard::transactions::ask;
 
 /// How many items of one request are processed concurrently.
 const CONCURRENCY: usize = 500;
@@ -25,9 +25,13 @@ async fn coordinate(
     id: &str,
     operation: Operation,
 ) -> Result<ProducerEpoch, ErrorCode> {
-    let mut reply = ask(call.shard(), id, operation.clone(), None).await?;
+    let mut reply = call.shard().transactions.request(id, operation.clone(), None).await?;
     if reply == Err(TxnError::NeedsProducerId) {
-        reply = ask(call.shard(), id, operation, Some(next_producer_id(call).await?)).await?;
+        reply = call
+            .shard()
+            .transactions
+            .request(id, operation, Some(next_producer_id(call).await?))
+            .await?;
     }
     reply.map_err(|error| error.code())
 }

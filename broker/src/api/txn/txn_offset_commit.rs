@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use engine::ProducerEpoch;
 use engine::TopicPartition;
 use engine::group::{CommitRequest, GroupError, MemberRef, OffsetToCommit};
 use engine::metadata::Topic;
-use engine::txn::ProducerEpoch;
 use wire::txn_offset_commit::request::TxnOffsetCommitRequestTopic;
 use wire::txn_offset_commit::response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -17,7 +17,7 @@ use super::super::offsets::commit_timeout;
 use super::compatible;
 use crate::errors::KafkaCode;
 use crate::metadata::State;
-use crate::shard::transactions::{Writer, commit_offsets};
+use crate::transactions::Writer;
 
 /// From this version on, the client sends no AddOffsetsToTxn (KIP-890).
 const IMPLICIT_ADD_SINCE: i16 = 5;
@@ -104,7 +104,7 @@ async fn commit(
     let timeout = call.node().world.clock.sleep(commit_timeout(call));
     let reply = tokio::select! {
         biased;
-        reply = commit_offsets(call.shard(), writer, commit) => reply?,
+        reply = call.shard().admission.commit_offsets(writer, commit) => reply?,
         () = timeout => return Err(ErrorCode::CoordinatorNotAvailable),
     };
     let codes = reply.partitions.iter().map(|(_, error)| match error {

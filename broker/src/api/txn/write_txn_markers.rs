@@ -1,8 +1,8 @@
 //! Answers ApiKey 27, WriteTxnMarkers. Coordinators send it, and so do administrators who abort a hanging
 //! transaction (KIP-664). Only brokers may commit.
 
+use engine::ProducerEpoch;
 use engine::log::verification::Marker;
-use engine::txn::ProducerEpoch;
 use futures_util::{StreamExt, stream};
 use wire::write_txn_markers::request::WritableTxnMarker;
 use wire::write_txn_markers::response::{
@@ -12,7 +12,7 @@ use wire::{ErrorCode, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::super::context::RequestContext;
 use super::CONCURRENCY;
-use crate::shard::transactions::write_marker;
+use crate::transactions::write_marker;
 
 pub(crate) async fn handle(
     call: RequestContext,
@@ -70,5 +70,5 @@ async fn write(
         is_bumped: marker.transaction_version >= 2,
         coordinator_epoch: marker.coordinator_epoch,
     };
-    write_marker(call.shard(), topic, index, marker).await
+    write_marker(&call.shard().transactions, topic, index, marker).await
 }

@@ -44,6 +44,7 @@ mod state;
 mod sync;
 mod transactional;
 mod truncation;
+mod typed;
 
 pub use budget::RetainedMemory;
 pub use cluster::ClusterView;
@@ -63,16 +64,13 @@ pub use request::{
 };
 
 pub use share::{ShareGroup, ShareStep};
+pub use typed::{ConsumerHeartbeat, DeleteGroup, StreamsHeartbeat, TypedRequest};
 
 use self::expire::Tombstones;
 use self::offset_store::OffsetStore;
 use self::records::{GroupRecord, GroupSnapshot};
 use self::state::{Group, Step};
-use crate::{Now, TopicId};
-
-/// Names one request of the host; its reply carries it back. Each token is answered exactly once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Token(pub u64);
+use crate::{Now, Token, TopicId};
 
 /// What bounds groups and offsets. Durations; the names of Kafka's settings stand beside.
 #[derive(Clone, Debug, PartialEq, Eq)]

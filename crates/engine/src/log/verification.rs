@@ -1,7 +1,7 @@
 //! What a partition checks before it appends a transaction's first batch or its marker (KIP-890).
 
 use super::{Producers, SequenceError};
-use crate::txn::ProducerEpoch;
+use crate::ProducerEpoch;
 
 /// The end of a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -87,7 +87,7 @@ impl Step {
 }
 
 /// Follows one leader in one leader epoch.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Follow {
     leader_epoch: LeaderEpoch,
     pause: Duration,

@@ -15,4 +15,5 @@
 pub mod follower;
 pub mod leader;
 pub mod nearest;
+pub mod replica;
 pub mod throttle;

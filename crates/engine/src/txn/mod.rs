@@ -21,10 +21,11 @@ use bytes::Bytes;
 use wire::record::{NewRecord, Record};
 
 use crate::Now;
-use crate::group::Token;
+use crate::ProducerEpoch;
+use crate::Token;
 
 pub use records::RecordError;
-pub use request::{Markers, Operation, ProducerEpoch, Reply, Request, TxnError};
+pub use request::{Markers, Operation, Reply, Request, TxnError};
 pub use state::{State, Transaction};
 
 /// How long requests wait for markers before they get `CONCURRENT_TRANSACTIONS`.

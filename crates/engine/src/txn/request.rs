@@ -2,16 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::TopicPartition;
-
-/// A producer id at one epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ProducerEpoch {
-    /// The producer id.
-    pub id: i64,
-    /// The epoch. No client gets `i16::MAX`, which is reserved for the last markers of an id.
-    pub epoch: i16,
-}
+use crate::{ProducerEpoch, TopicPartition};
 
 /// An operation on one transactional id.
 #[derive(Clone, Debug)]

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::Token;
 use engine::group::{
     CommitRequest, Effects, EncodedRecord, GroupConfig, GroupState, Groups, HeartbeatRequest,
     JoinRequest, LeaveRequest, LeavingMember, MemberRef, OffsetToCommit, OffsetsWanted, Reply,
-    Request, ResetMode, ResetRequest, ResetTarget, SyncRequest, Token,
+    Request, ResetMode, ResetRequest, ResetTarget, SyncRequest,
 };
 use engine::{Now, TopicId, TopicPartition};
 use proptest::prelude::*;

@@ -21,10 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use engine::Token;
 use engine::group::{
     CommitRequest, DeleteOffsetsRequest, Effects, EncodedRecord, GroupConfig, GroupError, Groups,
     HeartbeatRequest, JoinRequest, LeaveRequest, LeavingMember, MemberRef, OffsetToCommit,
-    OffsetsWanted, Reply, Request, ResetMode, ResetRequest, ResetTarget, SyncRequest, Token,
+    OffsetsWanted, Reply, Request, ResetMode, ResetRequest, ResetTarget, SyncRequest,
 };
 use engine::{Now, TopicId, TopicPartition};
 use expect_test::Expect;

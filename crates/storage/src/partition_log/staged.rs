@@ -26,6 +26,11 @@ pub(super) struct Staged {
 }
 
 impl PartitionLog {
+    /// Whether a write job was started, and [`Self::write`] has not completed it yet.
+    pub fn has_write_job(&self) -> bool {
+        self.staged.is_some()
+    }
+
     /// Returns a job for the next write, if it has at least `min_bytes` or must open a file. Call [`Self::write`] after
     /// the job, or at once if there is none, and repeat while batches are queued.
     pub fn write_job(&mut self, min_bytes: usize, now: Now) -> Option<WriteJob> {

@@ -4,20 +4,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::Offset;
-use engine::log::compact::Aborted;
-use engine::session::Wanted;
+use engine::log::compact::Aborts;
 use engine::share::{Acquired, Demand, LogSlice, ShareError};
 use wire::ErrorCode;
 use wire::record::Batches;
-use world::tasks::{Pool, blocking};
 
+use super::SharePartitions;
 use super::partition::{LedPartition, Status};
 use super::peers::check;
-use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
-use crate::log_reader::{LogReadResult, LogReader, PartitionRead, Reader};
+use crate::log_reader::{LogReadResult, LogReader, Reader};
 use crate::partition::FetchWait;
-use crate::shard::Shard;
+use crate::partition::View;
 
 /// Log reads per partition before other work gets a turn.
 const READS_MAX: usize = 16;
@@ -58,15 +56,15 @@ pub(crate) struct ShareRead {
 }
 
 impl ShareRead {
-    /// Acquires records of a partition of `shard`. `is_new` is set if the session has just added the partition.
+    /// Acquires records of a partition of this shard. `is_new` is set if the session has just added the partition.
     pub(crate) async fn acquire(
         &mut self,
-        shard: &Rc<Shard>,
+        share: &Rc<SharePartitions>,
         id: PartitionId,
         is_new: bool,
     ) -> Result<Acquired, ShareError> {
-        let partition = shard.share_partition(id, &self.group)?;
-        partition.fetched_at.set(shard.replicas.now().tick);
+        let partition = share.share_partition(id, &self.group)?;
+        partition.fetched_at.set(share.replicas.now().tick);
         if is_new
             && partition.status() == Status::Active
             && partition.state.borrow().deadline().is_none()
@@ -79,20 +77,24 @@ impl ShareRead {
             return Ok(acquired);
         }
         partition.fetches.borrow_mut().watch(&self.wait);
-        let result = self.read_available(shard, &partition, &mut acquired).await;
+        let result = self.read_available(share, &partition, &mut acquired).await;
         if acquired.ranges.is_empty() {
             return result.map(|()| acquired);
         }
         // An error in a later read is left to the next fetch.
-        let (counts, count) = (shard.replicas.counts(), acquired.count());
-        counts.sent(partition.log.borrow().counted_as, acquired.records.len() as u64, count);
+        let (counts, count) = (share.replicas.counts(), acquired.count());
+        counts.sent(
+            partition.replica.borrow().topic_counters(),
+            acquired.records.len() as u64,
+            count,
+        );
         counts.share.delivered.add(count);
         Ok(acquired)
     }
 
     async fn read_available(
         &mut self,
-        shard: &Shard,
+        share: &SharePartitions,
         partition: &LedPartition,
         acquired: &mut Acquired,
     ) -> Result<(), ShareError> {
@@ -108,18 +110,18 @@ impl ShareRead {
             let Some(available) = partition.state.borrow().next_available(next) else {
                 return Ok(());
             };
-            let (from, log_start) = (available.start, partition.log.borrow().log.state().start());
+            let (from, log_start) = (available.start, partition.replica.borrow().offsets().start);
             if from < log_start {
                 partition.change(|state| state.skip_deleted(log_start));
                 continue;
             }
-            partition.log.borrow_mut().readers.watch(&self.wait);
-            if from >= partition.log.borrow().log.state().high_watermark() {
+            partition.replica.borrow_mut().watch(View::Committed, &self.wait, 0);
+            if from >= partition.replica.borrow().offsets().high_watermark {
                 return Ok(());
             }
             let bytes = sizes.bytes_for(self.demand.records.min(available.end - from));
             let mut found = read(
-                shard,
+                share,
                 partition.id,
                 from,
                 bytes.max(self.min_bytes).min(self.demand.bytes),
@@ -137,17 +139,20 @@ impl ShareRead {
             {
                 return Ok(());
             }
-            shard.replicas.counts().reads[found.from as usize].one();
+            share.replicas.counts().reads[found.from as usize].one();
             sizes.update(&found.records);
-            let aborted = if committed { aborted(shard, &mut found).await? } else { Vec::new() };
+            let aborted = if committed {
+                found.aborted_batches(&share.replicas).await?
+            } else {
+                Aborts::default()
+            };
             // Leadership may have moved during the read.
-            shard.led_log(partition.id)?;
+            share.led_log(partition.id)?;
             if partition.status() != Status::Active {
                 return Ok(());
             }
-            let slice =
-                LogSlice { from, records: found.records, aborted: aborted.into_iter().collect() };
-            let now = shard.replicas.now().tick;
+            let slice = LogSlice { from, records: found.records, aborted };
+            let now = share.replicas.now().tick;
             match partition.change(|state| state.acquire(&slice, &mut self.demand, acquired, now)) {
                 Some(offset) => next = offset,
                 None => return Ok(()),
@@ -160,42 +165,13 @@ impl ShareRead {
 
 /// Reads at least one batch as a consumer would, unless it has to be loaded from the bucket first.
 pub(super) async fn read(
-    shard: &Shard,
+    share: &SharePartitions,
     id: PartitionId,
     from: Offset,
     max_bytes: usize,
     committed: bool,
 ) -> LogReadResult {
-    let max_bytes = max_bytes.clamp(1, READ_BYTES_MAX);
-    let wanted = Wanted {
-        fetch_offset: from,
-        max_bytes: max_bytes as i32,
-        current_leader_epoch: -1,
-        last_fetched_epoch: -1,
-        log_start_offset: -1,
-    };
     let reader = Reader::Consumer { committed, rack: None };
-    let reader =
-        LogReader { replicas: &shard.replicas, tiers: &shard.remote_log.tiers, reader: &reader };
-    let mut found = Vec::new();
-    reader.read(&[PartitionRead { slot: 0, id, wanted }], &mut found, max_bytes, None).await;
-    found.pop().unwrap_or_else(|| LogReadResult::refused(0, ErrorCode::NotLeaderOrFollower))
-}
-
-async fn aborted(shard: &Shard, found: &mut LogReadResult) -> Result<Vec<Aborted>, ErrorCode> {
-    let all = match found.aborted.take().map(|search| search.up_to(found.next())) {
-        None => Ok(std::mem::take(&mut found.known_aborted)),
-        Some(search) if search.is_in_memory() => search.run(),
-        Some(search) => {
-            blocking(&*shard.replicas.node.world.tasks, Pool::Read, move || search.run()).await
-        }
-    };
-    let all = all.map_err(|error| error.code())?.into_iter();
-    Ok(all
-        .map(|it| Aborted {
-            producer_id: it.producer_id,
-            first: it.first_offset,
-            last: it.last_offset,
-        })
-        .collect())
+    let reader = LogReader { replicas: &share.replicas, tiers: &share.tiers, reader: &reader };
+    reader.read_partition(id, from, max_bytes.clamp(1, READ_BYTES_MAX)).await
 }

@@ -10,13 +10,13 @@ use engine::group::ClusterView;
 use engine::share::{Policy, ShareError, SharePartition, Snapshot};
 use tokio::sync::{Mutex, Notify, oneshot};
 
+use super::SharePartitions;
 use super::Stored;
 use super::acquire::SizeEstimate;
 use crate::ids::PartitionId;
 use crate::memory::Held;
 use crate::partition::{PartitionRef, Readers};
 use crate::replica_manager::ReplicaManager;
-use crate::shard::Shard;
 
 /// Estimated memory of a share partition and its task, without the ranges.
 const BASE_BYTES: usize = 4096;
@@ -54,7 +54,7 @@ pub(super) struct LedPartition {
     pub(super) id: PartitionId,
     pub(super) group: Arc<str>,
     pub(super) leader_epoch: Cell<LeaderEpoch>,
-    pub(super) log: PartitionRef,
+    pub(super) replica: PartitionRef,
     replicas: Rc<ReplicaManager>,
     pub(super) state: RefCell<SharePartition>,
     status: RefCell<Status>,
@@ -75,18 +75,18 @@ pub(super) struct LedPartition {
 }
 
 impl LedPartition {
-    pub(super) fn new(shard: &Shard, log: PartitionRef, group: Arc<str>) -> Self {
-        let (id, leader_epoch) = (log.borrow().id, log.borrow().settings.place.leader_epoch);
-        let cluster = shard.replicas.node.state();
+    pub(super) fn new(share: &SharePartitions, replica: PartitionRef, group: Arc<str>) -> Self {
+        let (id, leader_epoch) = (replica.borrow().id(), replica.borrow().leader_epoch());
+        let cluster = share.replicas.node.state();
         let policy = Policy::from(&cluster.group_settings(&group));
-        let mut memory = shard.coordinator.memory.hold(0);
+        let mut memory = share.groups.memory.hold(0);
         memory.keep(BASE_BYTES);
         Self {
             id,
             group,
             leader_epoch: Cell::new(leader_epoch),
-            log,
-            replicas: Rc::clone(&shard.replicas),
+            replica,
+            replicas: Rc::clone(&share.replicas),
             state: RefCell::new(SharePartition::restore(&Snapshot::default(), policy)),
             status: RefCell::new(Status::Paused),
             policy_version: Cell::new(cluster.version),
@@ -94,7 +94,7 @@ impl LedPartition {
             reading: Mutex::default(),
             fetches: RefCell::default(),
             unconfirmed: RefCell::default(),
-            fetched_at: Cell::new(shard.replicas.now().tick),
+            fetched_at: Cell::new(share.replicas.now().tick),
             dead_letters_failing_since: Cell::new(None),
             changed: Notify::new(),
             dead_letters_due: Notify::new(),

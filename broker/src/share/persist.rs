@@ -14,11 +14,11 @@ use storage::TimestampQuery;
 use wire::ErrorCode;
 use world::tasks::{Pool, blocking};
 
+use super::SharePartitions;
 use super::partition::{LedPartition, Status};
 use super::{coordinator, dead_letters};
 use crate::controller_client::catch_up_with_controller;
 use crate::errors::KafkaCode;
-use crate::shard::Shard;
 use crate::tier::Question;
 
 const RETRY_MIN: Duration = Duration::from_millis(20);
@@ -29,16 +29,16 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition without fetches, locks or dead letters is dropped after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(shard: Rc<Shard>, partition: Rc<LedPartition>) {
-    let writer = StateWriter { shard: &shard, partition: &partition };
+pub(super) async fn run(share: Rc<SharePartitions>, partition: Rc<LedPartition>) {
+    let writer = StateWriter { share: &share, partition: &partition };
     let result = tokio::select! {
         biased;
         () = partition.closed.notified() => Ok(()),
         result = writer.run() => result,
-        never = dead_letters::run(&shard, &partition) => match never {},
+        never = dead_letters::run(&share, &partition) => match never {},
     };
     if let Err(error) = result {
-        let (group, name) = (&partition.group, partition.log.borrow().name().clone());
+        let (group, name) = (&partition.group, partition.replica.borrow().name().clone());
         if error.code == ErrorCode::FencedStateEpoch {
             tracing::debug!(?group, partition = %name, "reloading share state after a reset");
         } else {
@@ -50,26 +50,26 @@ pub(super) async fn run(shard: Rc<Shard>, partition: Rc<LedPartition>) {
                 code: ErrorCode::UnknownTopicOrPartition,
                 ..error
             }));
-            shard.replicas.node.world.clock.sleep(RETRY_MAX).await;
+            share.replicas.node.world.clock.sleep(RETRY_MAX).await;
         }
     }
-    shard.share.unload(&partition);
+    share.unload(&partition);
 }
 
 struct StateWriter<'a> {
-    shard: &'a Rc<Shard>,
+    share: &'a Rc<SharePartitions>,
     partition: &'a LedPartition,
 }
 
 impl StateWriter<'_> {
     /// Returns when the partition is idle, or when the coordinator refuses it.
     async fn run(&self) -> Result<(), ShareError> {
-        let Self { shard, partition } = *self;
-        let clock = &shard.replicas.node.world.clock;
+        let Self { share, partition } = *self;
+        let clock = &share.replicas.node.world.clock;
         let (mut version, mut stored) =
-            self.retry(async || coordinator::claim(shard, partition).await).await?;
+            self.retry(async || coordinator::claim(share, partition).await).await?;
         let initial = match stored.start() {
-            Some(_) => stored.clone().truncated(partition.log.borrow().log.state().end()),
+            Some(_) => stored.clone().truncated(partition.replica.borrow().offsets().end),
             None => Snapshot::starting_at(self.retry(async || self.initial_offset().await).await?),
         };
         partition.change(|state| *state = SharePartition::restore(&initial, state.policy));
@@ -87,7 +87,7 @@ impl StateWriter<'_> {
             let writes_letters = !waiting.is_empty() && snapshot.is_archiving();
             if is_changed || is_paused || writes_letters || now >= verify_at {
                 (version, stored) = (version.wrapping_add(is_changed.into()), snapshot);
-                self.retry(async || coordinator::store(shard, partition, version, &stored).await)
+                self.retry(async || coordinator::store(share, partition, version, &stored).await)
                     .await?;
                 verify_at = clock.tick() + VERIFY_INTERVAL;
             }
@@ -119,7 +119,7 @@ impl StateWriter<'_> {
         &self,
         attempt: impl AsyncFn() -> Result<T, ShareError>,
     ) -> Result<T, ShareError> {
-        let clock = &self.shard.replicas.node.world.clock;
+        let clock = &self.share.replicas.node.world.clock;
         let (mut backoff, mut warn_at) = (RETRY_MIN, clock.tick() + WARNING_INTERVAL);
         loop {
             match attempt().await {
@@ -127,7 +127,7 @@ impl StateWriter<'_> {
                     if clock.tick() >= warn_at {
                         warn_at = clock.tick() + WARNING_INTERVAL;
                         let (group, partition) =
-                            (&self.partition.group, self.partition.log.borrow().name().clone());
+                            (&self.partition.group, self.partition.replica.borrow().name().clone());
                         tracing::warn!(?group, %partition, %error, "share state is unavailable; retrying");
                     }
                     self.partition.set_status(Status::Paused);
@@ -142,26 +142,24 @@ impl StateWriter<'_> {
 
     /// Resolves `share.auto.offset.reset`.
     async fn initial_offset(&self) -> Result<Offset, ShareError> {
-        let node = &self.shard.replicas.node;
+        let node = &self.share.replicas.node;
         // Read before the wait, so that `latest` does not skip the records that arrive during it.
         let (is_known, last_stable, high_watermark) = {
-            let replica = self.partition.log.borrow();
-            (
-                replica.knows_watermark(),
-                replica.log.last_stable_offset(),
-                replica.log.state().high_watermark(),
-            )
+            let replica = self.partition.replica.borrow();
+            let offsets = replica.offsets();
+            (replica.knows_watermark(), offsets.last_stable, offsets.high_watermark)
         };
         // The result is stored for good, and the setting may have been changed a moment ago.
-        if !catch_up_with_controller(node, &self.shard.channel).await {
+        if !catch_up_with_controller(node, &self.share.controller).await {
             return Err(ShareError::new(
                 ErrorCode::OffsetNotAvailable,
                 "the group's settings may be out of date",
             ));
         }
         let (local, remote, latest) = {
-            let replica = self.partition.log.borrow();
-            let (log, start) = (&replica.log, replica.log.state().start());
+            let replica = self.partition.replica.borrow();
+            let offsets = replica.offsets();
+            let (start, local_start) = (offsets.start, offsets.local_start);
             let latest = match self.partition.refresh_policy().is_read_committed {
                 true => last_stable,
                 false => high_watermark,
@@ -178,16 +176,11 @@ impl StateWriter<'_> {
                     }
                 };
             let query = TimestampQuery::AtOrAfter(node.now().wall_ms.saturating_sub(age).max(0));
-            let local_start = log.local_start();
-            let tier = replica.settings.tier.filter(|_| start < local_start);
-            (
-                log.search_timestamp(query),
-                tier.map(|tier| Question { tier, query, start, local_start }),
-                latest,
-            )
+            let (search, tier) = replica.search_timestamp(query);
+            (search, tier.map(|tier| Question { tier, query, start, local_start }), latest)
         };
         if let Some(question) = remote {
-            let found = self.shard.remote_log.tiers.search(self.partition.id, question).await;
+            let found = self.share.tiers.search(self.partition.id, question).await;
             if let Some(found) = found.map_err(|error| error.code())? {
                 return Ok(found.offset);
             }

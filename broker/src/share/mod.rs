@@ -19,34 +19,79 @@ use wire::ErrorCode;
 use world::tasks::spawn_local;
 
 pub(crate) use self::acquire::ShareRead;
-pub(crate) use self::coordinator::{WRITE_TIMEOUT, coordinate};
 pub(crate) use self::dead_letters::resume_dead_letters;
 use self::partition::LedPartition;
 pub(crate) use self::partition::ShareStats;
-use self::peers::Peers;
-use super::Shard;
+use crate::admission::Admission;
+use crate::controller_client::ControllerChannel;
+use crate::coordinator::GroupCoordinator;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::log_reader::refusal;
 use crate::partition::PartitionRef;
+use crate::peer_connections::PeerConnections;
+use crate::replica_manager::ReplicaManager;
+use crate::router::Router;
+use crate::tier::Tiers;
 
 /// Completes when earlier changes are stored, and fails if the share partition is dropped first.
 pub(crate) type Stored = oneshot::Receiver<()>;
 
 type ByGroup = BTreeMap<Arc<str>, Rc<LedPartition>>;
 
+/// The components of its shard that [`SharePartitions`] uses.
+pub(crate) struct ShareDependencies {
+    pub(crate) replicas: Rc<ReplicaManager>,
+    pub(crate) tiers: Arc<Tiers>,
+    pub(crate) groups: Rc<GroupCoordinator>,
+    pub(crate) admission: Rc<Admission>,
+    pub(crate) controller: Rc<ControllerChannel>,
+    pub(crate) peers: Rc<PeerConnections>,
+}
+
 /// The share partitions of one shard.
-#[derive(Default)]
 pub(crate) struct SharePartitions {
+    replicas: Rc<ReplicaManager>,
+    tiers: Arc<Tiers>,
+    groups: Rc<GroupCoordinator>,
+    admission: Rc<Admission>,
+    controller: Rc<ControllerChannel>,
+    peers: Rc<PeerConnections>,
+    router: Router<Self>,
     loaded: RefCell<BTreeMap<PartitionId, ByGroup>>,
-    pub(crate) peers: Peers,
     /// Held while records are read and decompressed for a dead-letter topic.
     copying: Mutex<()>,
 }
 
 impl SharePartitions {
+    pub(crate) fn new(dependencies: ShareDependencies, router: Router<Self>) -> Rc<Self> {
+        let ShareDependencies { replicas, tiers, groups, admission, controller, peers } =
+            dependencies;
+        let (loaded, copying) = Default::default();
+        Rc::new(Self {
+            replicas,
+            tiers,
+            groups,
+            admission,
+            controller,
+            peers,
+            router,
+            loaded,
+            copying,
+        })
+    }
+
+    /// Runs `work` on the shard that owns a partition. Returns `None` if that shard has stopped.
+    pub(crate) async fn on_owner<R: Send + 'static>(
+        self: &Rc<Self>,
+        id: PartitionId,
+        work: impl FnOnce(&Rc<Self>) -> R + Send + 'static,
+    ) -> Option<R> {
+        self.replicas.call_owner(self, &self.router, id, work).await
+    }
+
     /// Drops the state unless this broker has been the leader all along. `None` means that it is not the leader.
-    pub(super) fn follow_leadership(&self, id: PartitionId, epoch: Option<LeaderEpoch>) {
+    pub(crate) fn follow_leadership(&self, id: PartitionId, epoch: Option<LeaderEpoch>) {
         let groups = self.loaded.borrow().get(&id).cloned().unwrap_or_default();
         for partition in groups.values() {
             // A follower that leaves the ISR starts the next epoch. In a longer step, another broker may have led.
@@ -57,7 +102,7 @@ impl SharePartitions {
         }
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.loaded.take().values().flat_map(BTreeMap::values).for_each(|it| it.close());
     }
 
@@ -94,9 +139,7 @@ impl SharePartitions {
             loaded.remove(&partition.id);
         }
     }
-}
 
-impl Shard {
     /// Applies acknowledgements to a partition of this shard.
     pub(crate) fn acknowledge(
         &self,
@@ -105,7 +148,7 @@ impl Shard {
         acks: &Acknowledgements,
     ) -> Result<Stored, ShareError> {
         self.led_log(id)?;
-        let partition = self.share.get(id, &session.group).ok_or(ErrorCode::InvalidRecordState)?;
+        let partition = self.get(id, &session.group).ok_or(ErrorCode::InvalidRecordState)?;
         let now = self.replicas.now().tick;
         partition.change(|state| state.acknowledge(&session.member, acks, now))?;
         Ok(partition.stored())
@@ -125,18 +168,17 @@ impl Shard {
         group: &Arc<str>,
     ) -> Result<Rc<LedPartition>, ShareError> {
         let log = self.led_log(id)?;
-        if let Some(partition) = self.share.get(id, group) {
+        if let Some(partition) = self.get(id, group) {
             return Ok(partition);
         }
-        if self.coordinator.memory.free() == 0 {
+        if self.groups.memory.free() == 0 {
             return Err(ShareError::new(
                 ErrorCode::KafkaStorageError,
                 "the broker's memory for groups is exhausted",
             ));
         }
         let partition = Rc::new(LedPartition::new(self, log, Arc::clone(group)));
-        self.share
-            .loaded
+        self.loaded
             .borrow_mut()
             .entry(id)
             .or_default()

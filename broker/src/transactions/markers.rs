@@ -14,13 +14,13 @@ use wire::record::{BatchBuilder, ControlType, EndMarker};
 use wire::write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use wire::{ErrorCode, Str, WriteTxnMarkersRequest};
 
+use super::TransactionManager;
 use super::WRITE_TIMEOUT;
-use super::channel::{Batched, Peer, leader_of};
+use super::channel::{Batched, Peer};
 use crate::coordinator::Term;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::partition::Acks;
-use crate::shard::Shard;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ const WARN_AT_ATTEMPT: u64 = 60;
 pub(super) struct PartitionMarker(TopicPartition, Marker);
 
 impl Batched for PartitionMarker {
-    async fn send(peer: &mut Peer, items: Vec<Self>) -> Option<Vec<i16>> {
+    async fn send(peer: &Peer, items: Vec<Self>) -> Option<Vec<i16>> {
         let markers = items.iter().map(|Self(partition, marker)| WritableTxnMarker {
             producer_id: marker.producer.id,
             producer_epoch: marker.producer.epoch,
@@ -53,9 +53,9 @@ impl Batched for PartitionMarker {
 }
 
 /// Writes the markers of a decided transaction, then reports that to the coordinator.
-pub(super) async fn complete(shard: Rc<Shard>, term: Term, decision: Markers) {
+pub(super) async fn complete(manager: Rc<TransactionManager>, term: Term, decision: Markers) {
     let partitions = decision.partitions.iter();
-    join_all(partitions.map(|partition| deliver(&shard, &term, &decision, partition))).await;
+    join_all(partitions.map(|partition| deliver(&manager, &term, &decision, partition))).await;
     while term.is_current() {
         let request = Request {
             id: Arc::clone(&decision.id),
@@ -63,23 +63,28 @@ pub(super) async fn complete(shard: Rc<Shard>, term: Term, decision: Markers) {
             spare_producer_id: None,
             may_grow: false,
         };
-        let runtime = shard.transactions.coordinator.runtime(term.partition);
+        let runtime = manager.coordinator.runtime(term.partition);
         if runtime.and_then(|runtime| runtime.ask(request)).is_ok() {
             return;
         }
-        shard.replicas.node.world.clock.sleep(BACKOFF_MAX).await;
+        manager.replicas.node.world.clock.sleep(BACKOFF_MAX).await;
     }
 }
 
 /// Retries until the partition has the marker or no longer exists, or until the term ends.
-async fn deliver(shard: &Rc<Shard>, term: &Term, decision: &Markers, partition: &TopicPartition) {
-    let node = &shard.replicas.node;
+async fn deliver(
+    manager: &Rc<TransactionManager>,
+    term: &Term,
+    decision: &Markers,
+    partition: &TopicPartition,
+) {
+    let node = &manager.replicas.node;
     let (mut backoff, mut attempts) = (BACKOFF_MIN, 0);
     while term.is_current()
-        && let Some(id) = resolve(shard, &partition.topic, partition.partition)
+        && let Some(id) = resolve(manager, &partition.topic, partition.partition)
     {
         let &Markers { producer, commit, is_bumped, .. } = decision;
-        let marker = coordinator_epoch(shard, term).map(|coordinator_epoch| Marker {
+        let marker = coordinator_epoch(manager, term).map(|coordinator_epoch| Marker {
             producer,
             commit,
             is_bumped,
@@ -87,12 +92,12 @@ async fn deliver(shard: &Rc<Shard>, term: &Term, decision: &Markers, partition: 
         });
         let code = match marker {
             None => ErrorCode::NotCoordinator,
-            Some(marker) if leader_of(node, id) == Some(node.id) => {
-                write_marker(shard, &partition.topic, id.index, marker).await
+            Some(marker) if node.leader_of(id) == Some(node.id) => {
+                write_marker(manager, &partition.topic, id.index, marker).await
             }
             Some(marker) => {
                 let item = PartitionMarker(partition.clone(), marker);
-                shard.transactions.markers.send(shard, id, item).await
+                manager.markers.send(manager, id, item).await
             }
         };
         // A partition that knows a newer epoch has already ended this transaction.
@@ -110,60 +115,65 @@ async fn deliver(shard: &Rc<Shard>, term: &Term, decision: &Markers, partition: 
 }
 
 /// `None` without a leader lease: another coordinator may have started the next transaction by now.
-fn coordinator_epoch(shard: &Shard, term: &Term) -> Option<i32> {
-    shard.transactions.coordinator.runtime(term.partition).ok()?;
-    let partition = shard.replicas.partition(term.partition).ok()?;
-    Some(partition.borrow().settings.place.leader_epoch.0)
+fn coordinator_epoch(manager: &TransactionManager, term: &Term) -> Option<i32> {
+    manager.coordinator.runtime(term.partition).ok()?;
+    let partition = manager.replicas.partition(term.partition).ok()?;
+    Some(partition.borrow().leader_epoch().0)
 }
 
-fn resolve(shard: &Shard, topic: &str, index: i32) -> Option<PartitionId> {
-    let state = shard.replicas.node.state();
+fn resolve(manager: &TransactionManager, topic: &str, index: i32) -> Option<PartitionId> {
+    let state = manager.replicas.node.state();
     let topic = state.image.topic(topic)?;
     topic.partition(index).map(|_| PartitionId { topic: topic.id, index })
 }
 
 /// Appends a marker to a partition that this broker leads, and waits until it is replicated.
 pub(crate) async fn write_marker(
-    here: &Rc<Shard>,
+    manager: &Rc<TransactionManager>,
     topic: &str,
     index: i32,
     marker: Marker,
 ) -> ErrorCode {
-    let Some(id) = resolve(here, topic, index) else { return ErrorCode::UnknownTopicOrPartition };
+    let Some(id) = resolve(manager, topic, index) else {
+        return ErrorCode::UnknownTopicOrPartition;
+    };
     let written = async {
-        let appended = here.on_owner(id, move |shard| append(shard, id, marker)).await;
+        let appended = manager
+            .replicas
+            .call_owner(manager, &manager.router, id, move |owner| append(owner, id, marker))
+            .await;
         appended.ok_or(ErrorCode::NotLeaderOrFollower)??.await
     };
     tokio::select! {
         biased;
         result = written => result.err().unwrap_or(ErrorCode::None),
-        () = here.replicas.node.world.clock.sleep(WRITE_TIMEOUT) => ErrorCode::RequestTimedOut,
+        () = manager.replicas.node.world.clock.sleep(WRITE_TIMEOUT) => ErrorCode::RequestTimedOut,
     }
 }
 
 /// Runs on the partition's shard. The returned future waits for replication.
 fn append(
-    shard: &Shard,
+    manager: &TransactionManager,
     id: PartitionId,
     marker: Marker,
 ) -> Result<BoxFuture<'static, Result<(), ErrorCode>>, ErrorCode> {
     const MOVED: ErrorCode = ErrorCode::NotLeaderOrFollower;
-    let replicas = &shard.replicas;
+    let replicas = &manager.replicas;
     replicas.takes_batches(id, Origin::Coordinator, Acks::All).map_err(|error| error.code())?;
     let partition = replicas.partition(id).map_err(|error| error.code())?;
-    partition.borrow().log.producers().verify_marker(marker).map_err(|error| error.code())?;
+    partition.borrow().producers().verify_marker(marker).map_err(|error| error.code())?;
     let Marker { producer, commit, coordinator_epoch, .. } = marker;
-    shard.transactions.verifications.invalidate(id, producer.id);
+    manager.verifications.invalidate(id, producer.id);
 
     let kind = if commit { ControlType::Commit } else { ControlType::Abort };
     let end = EndMarker { kind, coordinator_epoch };
     let batch = BatchBuilder::end_marker(producer.id, producer.epoch, end, replicas.now().wall_ms);
     let topic = Arc::clone(&partition.borrow().name().topic);
-    let is_copy = partition.borrow().settings.is_copy;
+    let is_copy = partition.borrow().is_read_only();
     match &*topic {
         TRANSACTION_STATE => Err(ErrorCode::InvalidTopic),
         CONSUMER_OFFSETS => {
-            let runtime = shard.coordinator.runtime(id).map_err(|_| MOVED)?;
+            let runtime = manager.groups.runtime(id).map_err(|_| MOVED)?;
             let committed = runtime
                 .append_marker(batch, |groups| groups.end_transaction(producer.id, commit))
                 .map_err(|_| MOVED)?;
@@ -172,7 +182,7 @@ fn append(
         // A read-only copy has rejected the transaction's records, and its offsets belong to another cluster.
         _ if is_copy => Ok(Box::pin(ready(Ok(())))),
         _ => {
-            let committed = replicas.route_append(id, batch, Origin::Coordinator, Acks::All);
+            let committed = replicas.append_internal(id, batch);
             Ok(Box::pin(async {
                 committed.await.map_err(|_| MOVED)?.map(drop).map_err(|error| error.code())
             }))

@@ -11,6 +11,7 @@ use config::Durability;
 use engine::log::LogConfig;
 use engine::log::admit::Origin;
 use engine::metadata::Partition as Place;
+use engine::replication::replica::TruncationKind;
 use engine::tier::{ObjectId, Tier};
 use engine::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};
 use storage::{AppendError, LogDir};
@@ -74,6 +75,10 @@ fn follower_on(disk: Arc<dyn Disk>, folder: &Path) -> Partition {
     Partition::new(id, log, settings, at(0))
 }
 
+fn start_truncation(partition: &mut Partition) -> Option<storage::TruncateJob> {
+    partition.start_truncation(partition.planned_truncation()?)
+}
+
 /// A batch of one record, as the leader has it.
 fn batch(offset: Offset) -> Vec<u8> {
     let mut builder = BatchBuilder::default();
@@ -108,7 +113,7 @@ fn a_record_whose_epoch_has_rotted_is_cut_off_to_be_copied_again() {
     settings.place.isr = vec![BrokerId(1)];
     partition.configure(settings);
     assert!(partition.cut_damage());
-    let job = partition.start_truncation().expect("it is planned");
+    let job = start_truncation(&mut partition).expect("it is planned");
     partition.complete_truncation(job.run());
     assert_eq!(partition.log.state().end(), 1);
 }
@@ -259,14 +264,14 @@ fn a_replica_elected_during_a_truncation_leads_only_after_it() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut partition = follower(&folder.path().join("data"));
     assert_eq!(copy(&mut partition, [batch(0), batch(1)].concat(), at(0)), 2);
-    partition.plan_cut(1, false, false);
-    let job = partition.start_truncation().expect("it is planned");
+    partition.plan_truncation(1, TruncationKind::Suffix, false);
+    let job = start_truncation(&mut partition).expect("it is planned");
     let mut settings = partition.settings.clone();
     (settings.place.leader, settings.place.leader_epoch) = (Some(BrokerId(2)), LeaderEpoch(1));
     partition.configure(settings);
-    assert!(!partition.is_leader() && !partition.lead_at_last());
+    assert!(!partition.is_leader());
     partition.complete_truncation(job.run());
-    assert!(partition.lead_at_last());
+    assert!(partition.is_leader());
     assert_eq!(partition.log.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 1)));
 }
 
@@ -289,12 +294,12 @@ fn a_new_role_waits_for_a_write_job_and_keeps_only_its_batches() {
             elect(&mut partition, *leader);
         }
         assert!(matches!(staged.try_recv(), Ok(Err(_))));
-        assert!(!partition.lead_at_last() && !partition.is_leader());
+        assert!(!partition.is_leader());
         assert!(partition.wants_copied(at(0), 1).is_none());
         job.run();
         partition.write(at(0));
         assert_eq!(partition.log.queued_end(), 1);
-        assert_eq!(partition.lead_at_last(), leaders.ends_with(&[2]));
+        assert_eq!(partition.is_leader(), leaders.ends_with(&[2]));
         assert_eq!(partition.wants_copied(at(0), 1).is_some(), leaders.ends_with(&[1]));
         assert_eq!(partition.log.end_offset_for_epoch(LeaderEpoch(1)), Some((LeaderEpoch(1), 1)));
     }
@@ -313,7 +318,7 @@ fn a_compacted_log_from_an_earlier_assignment_is_replicated_again_if_it_is_behin
         partition.configure(settings);
         let data = PartitionData { log_start_offset: 0, high_watermark, ..Default::default() };
         partition.append_as_follower(&asked, &data, at(0));
-        if let Some(job) = partition.start_truncation() {
+        if let Some(job) = start_truncation(&mut partition) {
             partition.complete_truncation(job.run());
         }
         assert_eq!(partition.log.state().end(), end);

@@ -20,15 +20,15 @@ use wire::share_fetch::request::{FetchPartition, FetchTopic};
 use wire::{CreateTopicsRequest, ErrorCode, ProduceRequest, Records, ShareFetchRequest, Str};
 use world::tasks::{Pool, blocking};
 
-use super::WRITE_TIMEOUT;
+use super::SharePartitions;
 use super::acquire::{READ_BYTES_MAX, read};
 use super::partition::LedPartition;
-use super::peers::{check, leader_of};
+use super::peers::check;
+use crate::admission::ProducedBatch;
+use crate::coordinator::SHARE_WRITE_TIMEOUT;
 use crate::errors::KafkaCode;
 use crate::ids::PartitionId;
 use crate::partition::Acks;
-use crate::shard::Shard;
-use crate::shard::validation::Produced;
 
 /// The topic setting that allows brokers to write dead letters with their own rights.
 const OPT_IN: &str = "errors.deadletterqueue.group.enable";
@@ -39,16 +39,16 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 const RESUME_INTERVAL: Duration = Duration::from_secs(15);
 
-pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallible {
+pub(super) async fn run(share: &Rc<SharePartitions>, partition: &LedPartition) -> Infallible {
     let (clock, failing_since) =
-        (&shard.replicas.node.world.clock, &partition.dead_letters_failing_since);
+        (&share.replicas.node.world.clock, &partition.dead_letters_failing_since);
     let (mut warn_at, mut warn_of_copies_at) = (Duration::ZERO, Duration::ZERO);
     loop {
         if partition.state.borrow().archiving().next().is_none() {
             partition.dead_letters_due.notified().await;
             continue;
         }
-        let Err(error) = Box::pin(write_batch(shard, partition, &mut warn_of_copies_at)).await
+        let Err(error) = Box::pin(write_batch(share, partition, &mut warn_of_copies_at)).await
         else {
             failing_since.set(None);
             continue;
@@ -59,7 +59,7 @@ pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallib
         // Short failures are routine, such as a change of leader.
         if now >= warn_at.max(since + RETRY_MAX) {
             warn_at = now + WARNING_INTERVAL;
-            let name = partition.log.borrow().name().clone();
+            let name = partition.replica.borrow().name().clone();
             tracing::warn!(group = ?partition.group, partition = %name, %error, "cannot write dead letters; retrying");
         }
         clock.sleep((now - since).clamp(RETRY_MIN, RETRY_MAX)).await;
@@ -67,11 +67,11 @@ pub(super) async fn run(shard: &Rc<Shard>, partition: &LedPartition) -> Infallib
 }
 
 async fn write_batch(
-    shard: &Rc<Shard>,
+    share: &Rc<SharePartitions>,
     partition: &LedPartition,
     warn_at: &mut Duration,
 ) -> Result<(), ShareError> {
-    let (node, counts) = (&shard.replicas.node, &shard.replicas.counts().share);
+    let (node, counts) = (&share.replicas.node, &share.replicas.counts().share);
     let ranges: Vec<_> = partition.state.borrow().archiving().collect();
     partition.stored().await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
     let cluster = node.state();
@@ -101,14 +101,14 @@ async fn write_batch(
             true
         }
     };
-    let (target, max_bytes) = destination(shard, &settings.dead_letter_topic, partition.id).await?;
+    let (target, max_bytes) = destination(share, &settings.dead_letter_topic, partition.id).await?;
 
     // The topic's codec can make a batch larger than it was built. Then the first record goes alone, and finally without its copy.
     let (copies, after_first) = (route.copies && !is_withheld, ranges[0].offsets.start + 1);
     let mut result = Ok(Offset::MAX);
     for (copies, limit) in [(copies, Offset::MAX), (copies, after_first), (false, after_first)] {
-        let (batch, end) = build(shard, partition, &ranges, copies, limit, max_bytes).await?;
-        result = produce(shard, target, batch).await.map(|()| end);
+        let (batch, end) = build(share, partition, &ranges, copies, limit, max_bytes).await?;
+        result = produce(share, target, batch).await.map(|()| end);
         let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
         if !result.as_ref().is_err_and(|error| too_large.contains(&error.code)) {
             break;
@@ -125,24 +125,24 @@ async fn write_batch(
 
 /// Builds a batch for offsets below `limit`, and returns the offset that it reached.
 async fn build(
-    shard: &Shard,
+    share: &SharePartitions,
     partition: &LedPartition,
     ranges: &[PendingRange],
     copies: bool,
     limit: Offset,
     max_bytes: usize,
 ) -> Result<(BytesMut, Offset), ShareError> {
-    let node = &shard.replicas.node;
-    let _turn = shard.share.copying.lock().await;
+    let node = &share.replicas.node;
+    let _turn = share.copying.lock().await;
     let (originals, end) = match copies {
-        true => read_originals(shard, partition, ranges[0].offsets.start).await?,
+        true => read_originals(share, partition, ranges[0].offsets.start).await?,
         false => (Records::EMPTY, Offset::MAX),
     };
     let letters = DeadLetters {
         group: partition.group.to_string(),
-        source: partition.log.borrow().name().clone(),
+        source: partition.replica.borrow().name().clone(),
         source_id: partition.id.topic,
-        leader_epoch: partition.log.borrow().settings.place.leader_epoch,
+        leader_epoch: partition.replica.borrow().leader_epoch(),
         ranges: ranges.to_vec(),
         max_bytes,
         timestamp: node.now().wall_ms,
@@ -153,15 +153,15 @@ async fn build(
 
 /// Returns batches, and the offset below which the log has no others from `from` on.
 async fn read_originals(
-    shard: &Shard,
+    share: &SharePartitions,
     partition: &LedPartition,
     from: Offset,
 ) -> Result<(Records, Offset), ShareError> {
-    let log_start = partition.log.borrow().log.state().start();
+    let log_start = partition.replica.borrow().offsets().start;
     if from < log_start {
         return Ok((Records::EMPTY, log_start));
     }
-    let found = read(shard, partition.id, from, READ_BYTES_MAX, false).await;
+    let found = read(share, partition.id, from, READ_BYTES_MAX, false).await;
     check(found.error, None)?;
     match found.next() {
         end if end > from => Ok((found.records, end)),
@@ -174,14 +174,14 @@ async fn read_originals(
 
 /// The partition to write to, and its largest batch.
 async fn destination(
-    shard: &Shard,
+    share: &SharePartitions,
     name: &str,
     source: PartitionId,
 ) -> Result<(PartitionId, usize), ShareError> {
     let invalid = |problem: &str| {
         ShareError::new(ErrorCode::InvalidConfig, format!("dead-letter topic {name:?} {problem}"))
     };
-    let state = shard.replicas.node.state();
+    let state = share.replicas.node.state();
     let prefix = &state.settings.groups.dead_letter_prefix;
     if state.image.feature(SHARE_VERSION) < Some(2) {
         return Err(invalid("requires share.version 2; hint: run `klamm cluster finalize`"));
@@ -196,7 +196,7 @@ async fn destination(
     }
     let Some(topic) = state.image.topic(name) else {
         if state.settings.groups.dead_letter_auto_create {
-            create(shard, name).await?;
+            create(share, name).await?;
         }
         return Err(invalid("does not exist"));
     };
@@ -214,7 +214,7 @@ async fn destination(
     Ok((target, (config.max_message_bytes as usize).min(config.segment_bytes as usize)))
 }
 
-async fn create(shard: &Shard, name: &str) -> Result<(), ShareError> {
+async fn create(share: &SharePartitions, name: &str) -> Result<(), ShareError> {
     let opt_in = CreatableTopicConfig {
         name: OPT_IN.into(),
         value: Some("true".into()),
@@ -229,25 +229,26 @@ async fn create(shard: &Shard, name: &str) -> Result<(), ShareError> {
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
     let change = format!("auto-create {name} for dead letters");
-    shard.replicas.node.security.audit.own_change(wire::ApiKey::CreateTopics, &change);
-    let response = shard.channel.ask(request, WRITE_TIMEOUT).await;
+    share.replicas.node.security.audit.own_change(wire::ApiKey::CreateTopics, &change);
+    let response = share.controller.ask(request, SHARE_WRITE_TIMEOUT).await;
     let response =
         response.map_err(|error| ShareError::new(ErrorCode::NotController, error.to_string()))?;
     response.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
 }
 
 async fn produce(
-    shard: &Rc<Shard>,
+    share: &Rc<SharePartitions>,
     target: PartitionId,
     batch: BytesMut,
 ) -> Result<(), ShareError> {
-    let node = &shard.replicas.node;
-    if leader_of(node, target) == Some(node.id) {
-        let appended = Produced { id: target, writer: None, batch, acks: Acks::All }.submit(shard);
+    let node = &share.replicas.node;
+    if node.leader_of(target) == Some(node.id) {
+        let produced = ProducedBatch { batch, acks: Acks::All, writer: None, missed: None };
+        let appended = share.admission.produce(target, produced, &Arc::default());
         let outcome = tokio::select! {
             biased;
             outcome = appended => outcome.ok(),
-            () = node.world.clock.sleep(WRITE_TIMEOUT) => None,
+            () = node.world.clock.sleep(SHARE_WRITE_TIMEOUT) => None,
         };
         return outcome
             .ok_or(ErrorCode::RequestTimedOut)?
@@ -261,7 +262,7 @@ async fn produce(
     }];
     let request = ProduceRequest {
         acks: -1,
-        timeout_ms: WRITE_TIMEOUT.as_millis() as i32,
+        timeout_ms: SHARE_WRITE_TIMEOUT.as_millis() as i32,
         topic_data: vec![TopicProduceData {
             topic_id: target.topic,
             partition_data,
@@ -269,7 +270,7 @@ async fn produce(
         }],
         ..Default::default()
     };
-    let response = shard.share.peers.ask(node, target, &request).await?;
+    let response = share.send_to_leader(target, &request).await?;
     let result = response
         .responses
         .iter()
@@ -280,19 +281,19 @@ async fn produce(
 }
 
 /// Runs beside the coordinators. Makes leaders load partitions with pending dead letters, even if no member fetches.
-pub(crate) async fn resume_dead_letters(shard: Rc<Shard>) {
+pub(crate) async fn resume_dead_letters(share: Rc<SharePartitions>) {
     let (clock, mut resumed) =
-        (&shard.replicas.node.world.clock, std::collections::BTreeMap::new());
+        (&share.replicas.node.world.clock, std::collections::BTreeMap::new());
     loop {
         clock.sleep(SCAN_INTERVAL).await;
         resumed.retain(|_, at| clock.tick() < *at + RESUME_INTERVAL);
-        for id in shard.coordinator.partitions() {
-            for key in shard.coordinator.archiving(id) {
+        for id in share.groups.partitions() {
+            for key in share.groups.archiving(id) {
                 if resumed.contains_key(&key) {
                     continue;
                 }
                 let (group, (topic, index)) = key.clone();
-                match load_on_leader(&shard, group, PartitionId { topic, index }).await {
+                match load_on_leader(&share, group, PartitionId { topic, index }).await {
                     Ok(()) => _ = resumed.insert(key, clock.tick()),
                     Err(error) => tracing::debug!(%error, "cannot resume dead letters"),
                 }
@@ -302,14 +303,14 @@ pub(crate) async fn resume_dead_letters(shard: Rc<Shard>) {
 }
 
 async fn load_on_leader(
-    shard: &Rc<Shard>,
+    share: &Rc<SharePartitions>,
     group: Arc<str>,
     id: PartitionId,
 ) -> Result<(), ShareError> {
-    let node = &shard.replicas.node;
-    if leader_of(node, id) == Some(node.id) {
-        return shard
-            .on_owner(id, move |shard| shard.share_partition(id, &group).map(drop))
+    let node = &share.replicas.node;
+    if node.leader_of(id) == Some(node.id) {
+        return share
+            .on_owner(id, move |owner| owner.share_partition(id, &group).map(drop))
             .await
             .unwrap_or(Ok(()));
     }
@@ -323,7 +324,7 @@ async fn load_on_leader(
             topics: vec![FetchTopic { topic_id: id.topic, partitions, ..Default::default() }],
             ..Default::default()
         };
-        let response = shard.share.peers.ask(node, id, &request).await?;
+        let response = share.send_to_leader(id, &request).await?;
         check(response.error_code, response.error_message.as_ref())?;
     }
     Ok(())

@@ -1,10 +1,10 @@
 //! Checks compressed batches without holding a shard for long (ADR 0030).
 //!
-//! A small batch can expand to 2 GiB, and a request can hold thousands of batches. So each connection has a budget on its
-//! shard, and at most one batch in the pool.
+//! A small batch can expand to 2 GiB, and a request can hold thousands of batches. So each connection has a budget on the
+//! shards, and at most one batch in the pool.
 
-use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BytesMut;
 use engine::log::LogConfig;
@@ -22,24 +22,24 @@ const INLINE_WORK_MAX: usize = 8 << 20;
 /// A broker checks one larger batch at a time, which also bounds the memory of zstd's windows.
 const CONCURRENT_WORK_MAX: usize = 32 << 20;
 
-/// The work that a connection has done on its shard since it last yielded.
+/// The work that a connection has done on shards since it last yielded.
 #[derive(Default)]
-pub(super) struct TurnBudget(Cell<usize>);
+pub(super) struct TurnBudget(AtomicUsize);
 
 impl TurnBudget {
     pub(super) fn charge(&self, work: usize) {
-        self.0.set(self.0.get().saturating_add(work));
+        self.0.fetch_add(work.min(TURN_WORK), Ordering::Relaxed);
     }
 
     pub(super) fn is_spent(&self) -> bool {
-        self.0.get() >= TURN_WORK
+        self.0.load(Ordering::Relaxed) >= TURN_WORK
     }
 
     /// Yields to the shard's other tasks if the budget is spent.
     pub(super) async fn renew(&self) {
         if self.is_spent() {
             tokio::task::yield_now().await;
-            self.0.set(0);
+            self.0.store(0, Ordering::Relaxed);
         }
     }
 }

@@ -3,9 +3,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use engine::ProducerEpoch;
 use engine::TopicPartition;
 use engine::metadata::TRANSACTION_STATE;
-use engine::txn::{Operation, ProducerEpoch};
+use engine::txn::Operation;
 use futures_util::future::join_all;
 use wire::add_partitions_to_txn::request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -15,16 +16,16 @@ use wire::add_partitions_to_txn::response::{
 };
 use wire::{AddPartitionsToTxnRequest, ErrorCode, Str};
 
+use super::TransactionManager;
+use super::Writer;
 use super::channel::{Batched, Peer};
-use super::{Writer, ask};
 use crate::errors::KafkaCode;
-use crate::shard::Shard;
 
 /// A partition leader's question to a coordinator.
 pub(super) struct PartitionCheck(pub(super) Writer, pub(super) TopicPartition);
 
 impl Batched for PartitionCheck {
-    async fn send(peer: &mut Peer, items: Vec<Self>) -> Option<Vec<i16>> {
+    async fn send(peer: &Peer, items: Vec<Self>) -> Option<Vec<i16>> {
         // The partitions of one Produce are adjacent, and share one coordinator record.
         let transactions = items.chunk_by(|a, b| a.0 == b.0).map(|same| {
             let topics = same.iter().map(|Self(_, partition)| AddPartitionsToTxnTopic {
@@ -44,7 +45,7 @@ impl Batched for PartitionCheck {
         });
         let transactions: Vec<_> = transactions.collect();
         let results = if peer.is_local() {
-            join_all(transactions.iter().map(|it| add_partitions(&peer.shard, it))).await
+            join_all(transactions.iter().map(|it| add_partitions(&peer.manager, it))).await
         } else {
             let request = AddPartitionsToTxnRequest { transactions, ..Default::default() };
             peer.ask(&request).await?.results_by_transaction
@@ -57,10 +58,10 @@ impl Batched for PartitionCheck {
 
 /// Handles one transaction of an AddPartitionsToTxn. Either all of its partitions are added, or none.
 pub(crate) async fn add_partitions(
-    here: &Rc<Shard>,
+    manager: &Rc<TransactionManager>,
     request: &AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    let state = here.replicas.node.state();
+    let state = manager.replicas.node.state();
     let resolve = |name: &str, index: i32| match state.image.topic(name) {
         _ if name == TRANSACTION_STATE => Err(ErrorCode::InvalidTopic),
         Some(topic) if topic.partition(index).is_some() => {
@@ -68,10 +69,11 @@ pub(crate) async fn add_partitions(
         }
         _ => Err(ErrorCode::UnknownTopicOrPartition),
     };
-    let run = async |operation| match ask(here, &request.transactional_id, operation, None).await {
-        Ok(reply) => reply.map_or_else(|error| error.code(), |_| ErrorCode::None),
-        Err(code) => code,
-    };
+    let run =
+        async |operation| match manager.request(&request.transactional_id, operation, None).await {
+            Ok(reply) => reply.map_or_else(|error| error.code(), |_| ErrorCode::None),
+            Err(code) => code,
+        };
     let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
     let all: Result<Vec<_>, _> = request
         .topics

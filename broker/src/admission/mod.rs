@@ -1,0 +1,177 @@
+//! Admits clients' writes to a partition, in order, on the shard that owns it (ADR 0034).
+//!
+//! ```text
+//! submit ──► schemas ──► decompression ──► transaction ──► append
+//!               └──────────────┴────────────────┴────────► reject
+//! ```
+//!
+//! A write that passes every stage without waiting is appended at once. Otherwise it starts a queue, and later writes from
+//! the same source to the same partition wait behind it. Other sources do not wait.
+
+mod budget;
+mod decompression;
+mod validation;
+mod write;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use wire::ErrorCode;
+use world::tasks::{Turns, spawn_local};
+
+use self::budget::{Budget, Reservation, Stage};
+use self::validation::{Progress, Validator};
+use self::write::{Source, Write};
+use crate::coordinator::GroupCoordinator;
+use crate::ids::PartitionId;
+use crate::memory::request_budget;
+use crate::partition::Refused;
+use crate::registry::Registry;
+use crate::replica_manager::ReplicaManager;
+use crate::router::Router;
+use crate::transactions::TransactionManager;
+
+pub(crate) use self::decompression::Decompressor;
+pub(crate) use self::validation::ConnectionWork;
+pub(crate) use self::write::ProducedBatch;
+
+/// A queue yields to the shard's other tasks after this many writes.
+const WRITES_PER_TURN: u32 = 16;
+
+type QueueKey = (PartitionId, Source);
+
+/// The admission queues of one shard's partitions.
+pub(crate) struct Admission {
+    replicas: Rc<ReplicaManager>,
+    groups: Rc<GroupCoordinator>,
+    transactions: Rc<TransactionManager>,
+    router: Router<Self>,
+    validator: Validator,
+    budget: Budget,
+    /// A queue exists for as long as its task runs, so it may be empty.
+    queues: RefCell<BTreeMap<QueueKey, VecDeque<(Write, Reservation)>>>,
+}
+
+impl Admission {
+    pub(crate) fn new(
+        replicas: &Rc<ReplicaManager>,
+        groups: &Rc<GroupCoordinator>,
+        transactions: &Rc<TransactionManager>,
+        registry: Option<Arc<Registry>>,
+        decompressor: Arc<Decompressor>,
+        router: Router<Self>,
+    ) -> Rc<Self> {
+        let node = &replicas.node;
+        Rc::new(Self {
+            replicas: Rc::clone(replicas),
+            groups: Rc::clone(groups),
+            transactions: Rc::clone(transactions),
+            router,
+            validator: Validator::new(Arc::clone(node), registry, decompressor),
+            budget: Budget::new(request_budget(&node.state().settings.broker, &*node.world.disk)),
+            queues: RefCell::default(),
+        })
+    }
+
+    /// Passes a write to the shard that owns its partition. Writes from one source take effect in call order.
+    fn submit(self: &Rc<Self>, id: PartitionId, write: Write) {
+        self.replicas.send_to_owner(self, &self.router, id, move |owner| owner.admit(id, write));
+    }
+
+    fn admit(self: &Rc<Self>, id: PartitionId, mut write: Write) {
+        if let Write::Batch(batch) = &write
+            && let Some(missed) = &batch.produced.missed
+        {
+            self.replicas.expect_retry(id, missed);
+        }
+        let key = (id, write.source());
+        let is_first = !self.queues.borrow().contains_key(&key);
+        if is_first && let Some(result) = self.check_now(id, &mut write) {
+            return self.finish(id, write, result);
+        }
+        let stage = self.stage(id, &write);
+        let Some(reservation) = self.budget.reserve(stage, write.bytes(), is_first) else {
+            let error = match stage {
+                Stage::Transaction => Refused::Unverified(ErrorCode::ConcurrentTransactions),
+                Stage::Schemas | Stage::Records => {
+                    Refused::Unvalidated("too many batches are waiting".to_owned())
+                }
+            };
+            return self.finish(id, write, Err(error));
+        };
+        self.queues.borrow_mut().entry(key).or_default().push_back((write, reservation));
+        if is_first {
+            spawn_local(Rc::clone(self).drain(key));
+        }
+    }
+
+    /// Runs the stages without waiting. Returns `None` if one of them has to wait.
+    fn check_now(&self, id: PartitionId, write: &mut Write) -> Option<Result<(), Refused>> {
+        if let Write::Batch(batch) = write {
+            match self.validator.check_now(id, &mut batch.produced.batch, &batch.connection) {
+                Ok(progress) => batch.progress = progress,
+                Err(error) => return Some(Err(error)),
+            }
+            if !matches!(batch.progress, Progress::Valid(_)) {
+                return None;
+            }
+        }
+        (!self.needs_verification(id, write)).then_some(Ok(()))
+    }
+
+    async fn check(&self, id: PartitionId, write: &mut Write) -> Result<(), Refused> {
+        if let Write::Batch(batch) = write {
+            let checked = self.validator.check(
+                id,
+                &mut batch.produced.batch,
+                &batch.connection,
+                batch.progress,
+            );
+            batch.progress = Progress::Valid(checked.await?);
+        }
+        // This stage is last, because its result does not survive a wait.
+        match write.writer() {
+            Some(writer) => self.transactions.verify(id, writer).await,
+            None => Ok(()),
+        }
+    }
+
+    fn needs_verification(&self, id: PartitionId, write: &Write) -> bool {
+        write.writer().is_some_and(|writer| {
+            !self.transactions.is_in_transaction(id, writer.producer).unwrap_or(false)
+        })
+    }
+
+    /// The stage that a waiting write is charged to.
+    fn stage(&self, id: PartitionId, write: &Write) -> Stage {
+        let is_valid = match write {
+            Write::Batch(batch) => matches!(batch.progress, Progress::Valid(_)),
+            Write::Offsets(_) => true,
+        };
+        if !is_valid && self.validator.checks_schemas(id) {
+            Stage::Schemas
+        } else if is_valid || self.needs_verification(id, write) {
+            Stage::Transaction
+        } else {
+            Stage::Records
+        }
+    }
+
+    /// Checks and executes the writes of one queue, until it is empty.
+    async fn drain(self: Rc<Self>, key: QueueKey) {
+        let mut turns = Turns::after_each(WRITES_PER_TURN);
+        let next = || self.queues.borrow_mut().get_mut(&key)?.pop_front();
+        while let Some((mut write, _reservation)) = next() {
+            let result = self.check(key.0, &mut write).await;
+            self.finish(key.0, write, result);
+            // The queue ends with its last write, so that a new connection never finds one that is not its own.
+            if self.queues.borrow()[&key].is_empty() {
+                break;
+            }
+            turns.step().await;
+        }
+        self.queues.borrow_mut().remove(&key);
+    }
+}

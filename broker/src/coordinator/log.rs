@@ -1,0 +1,175 @@
+//! Connects a coordinator to its partition of an internal topic, and rebuilds its state from that log.
+//!
+//! The outcome of a transaction comes from the transaction index and the producer state, not from its marker: a log
+//! that was restored from the bucket may end before the marker.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use engine::log::admit::Origin;
+use engine::log::compact::Aborts;
+use engine::{Now, Offset};
+use futures_util::future::LocalBoxFuture;
+use tokio::sync::oneshot;
+use wire::record::{Batches, Limits};
+use world::Clock;
+use world::tasks::Turns;
+
+use super::Unavailable;
+use super::state_machine::CoordinatorShard;
+use crate::ids::PartitionId;
+use crate::log_reader::{LogReader, Reader};
+use crate::metadata::State;
+use crate::partition::{Acks, AppendOutcome, FetchWait, Refused, View};
+use crate::replica_manager::ReplicaManager;
+use crate::tier::Tiers;
+
+/// Bytes of log read at a time.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Everything that a runtime needs from its broker.
+pub(super) trait CoordinatorLog<S> {
+    fn clock(&self) -> &dyn Clock;
+    fn metadata(&self) -> Arc<State>;
+    /// Whether the log would accept a batch now.
+    fn check_writable(&self) -> Result<(), Unavailable>;
+    /// Appends a batch. The result arrives when the batch is committed.
+    fn append(&self, batch: BytesMut) -> oneshot::Receiver<AppendOutcome>;
+    /// The initial state, if the log is empty.
+    fn empty_state(&self) -> Option<S>;
+    /// Replays the whole log, and returns the state and the log end offset.
+    fn replay(&self) -> LocalBoxFuture<'_, Result<(S, Offset), String>>;
+    /// Whether records below `end` are still uncommitted. If so, `wait` is woken when that may have changed.
+    fn watch_commit(&self, end: Offset, wait: &Arc<FetchWait>) -> bool;
+
+    fn now(&self) -> Now {
+        Now { wall_ms: self.clock().wall_ms(), tick: self.clock().tick() }
+    }
+}
+
+/// A partition of this shard.
+pub(super) struct InternalPartition {
+    pub(super) replicas: Rc<ReplicaManager>,
+    pub(super) tiers: Arc<Tiers>,
+    pub(super) id: PartitionId,
+}
+
+impl<S: CoordinatorShard> CoordinatorLog<S> for InternalPartition {
+    fn clock(&self) -> &dyn Clock {
+        &*self.replicas.node.world.clock
+    }
+
+    fn metadata(&self) -> Arc<State> {
+        self.replicas.node.state()
+    }
+
+    fn check_writable(&self) -> Result<(), Unavailable> {
+        let result = self.replicas.takes_batches(self.id, Origin::Coordinator, Acks::All);
+        result.map_err(|error| match error {
+            Refused::NotEnoughReplicas { .. } => Unavailable::TooFewReplicas,
+            Refused::Append(_)
+            | Refused::Missing(_)
+            | Refused::StorageLimit { .. }
+            | Refused::Unverified(_)
+            | Refused::Unvalidated(_)
+            | Refused::Copy => Unavailable::NotCoordinator,
+        })
+    }
+
+    fn append(&self, batch: BytesMut) -> oneshot::Receiver<AppendOutcome> {
+        self.replicas.append_internal(self.id, batch)
+    }
+
+    fn empty_state(&self) -> Option<S> {
+        let partition = self.replicas.partition(self.id).ok()?;
+        let partition = partition.borrow();
+        let broker = &self.replicas.node.state().settings.broker;
+        (partition.offsets().end == 0).then(|| S::empty(broker, partition.log_config()))
+    }
+
+    fn replay(&self) -> LocalBoxFuture<'_, Result<(S, Offset), String>> {
+        Box::pin(self.replay_log())
+    }
+
+    fn watch_commit(&self, end: Offset, wait: &Arc<FetchWait>) -> bool {
+        // The runtime of a partition that is gone is about to be closed.
+        let Ok(partition) = self.replicas.partition(self.id) else { return false };
+        let mut partition = partition.borrow_mut();
+        let is_pending = partition.offsets().high_watermark < end;
+        if is_pending {
+            partition.watch(View::Committed, wait, 0);
+        }
+        is_pending
+    }
+}
+
+impl InternalPartition {
+    /// A record that does not decode is logged and skipped: losing one is better than losing the coordinator.
+    async fn replay_log<S: CoordinatorShard>(&self) -> Result<(S, Offset), String> {
+        let Self { replicas, tiers, id } = self;
+        let partition = replicas.partition(*id).map_err(|missing| missing.to_string())?;
+        let mut state =
+            S::empty(&replicas.node.state().settings.broker, partition.borrow().log_config());
+        let mut from = partition.borrow().offsets().start;
+        // No marker is appended during the load.
+        let open: BTreeMap<i64, Offset> = partition
+            .borrow()
+            .producers()
+            .open_transactions()
+            .map(|(first, id)| (id, first))
+            .collect();
+        let reader = Reader::Loader { view: View::Replay, leader_epoch: -1 };
+        let reader = LogReader { replicas, tiers, reader: &reader };
+        // Reads from memory never yield, so the shard's other tasks would wait for the whole log.
+        let mut turns = Turns::after_each(1);
+        loop {
+            let end = partition.borrow().offsets().end;
+            if from >= end {
+                return Ok((state, end));
+            }
+            let first = from;
+            let failed =
+                |code: wire::ErrorCode| format!("cannot read offset {first}: {}", code.name());
+            let mut result = reader.read_partition(*id, first, CHUNK_BYTES).await;
+            result.check().map_err(failed)?;
+            let aborted = result.aborted_batches(replicas).await.map_err(failed)?;
+            for chunk in result.records.chunks() {
+                from = replay(&mut state, chunk, &aborted, &open)?.max(from);
+            }
+            if from == first {
+                return Err(format!("offset {from} is in neither local nor remote storage"));
+            }
+            turns.step().await;
+        }
+    }
+}
+
+/// Applies the records of whole batches; returns the offset behind the last one.
+fn replay<S: CoordinatorShard>(
+    state: &mut S,
+    chunk: &[u8],
+    aborted: &Aborts,
+    open: &BTreeMap<i64, Offset>,
+) -> Result<i64, String> {
+    let mut next = 0;
+    for batch in Batches::new(chunk) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        let header = batch.header();
+        next = header.next_offset();
+        if header.is_control() || aborted.hold(header) {
+            continue;
+        }
+        let is_open = open.get(&header.producer_id).is_some_and(|first| *first < next);
+        let pending = is_open.then_some(header.producer_id);
+        let records = batch.records(Limits::default()).map_err(|error| error.to_string())?;
+        for record in &records {
+            let record = record.map_err(|error| error.to_string())?;
+            if let Err(error) = state.replay(&record, pending) {
+                tracing::warn!(%error, offset = record.offset, "skipping an invalid {} record", S::NOUN);
+            }
+        }
+    }
+    Ok(next)
+}

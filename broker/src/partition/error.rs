@@ -1,0 +1,87 @@
+//! Why a partition is unavailable or rejects a batch, and the Kafka error codes for that.
+
+use storage::AppendError;
+use wire::ErrorCode;
+
+use crate::errors::KafkaCode;
+
+/// Why a partition is not there.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Missing {
+    /// There is no such topic or partition; or not any more.
+    #[error("the partition does not exist")]
+    Unknown,
+    /// Its log could not be opened.
+    #[error("the partition is offline: {0}")]
+    Offline(String),
+    /// The folder of a deleted topic of the same name is still being removed.
+    #[error("a deleted topic of this name is still being removed")]
+    BeingRemoved,
+    /// Another broker leads it, or nobody does.
+    #[error("this broker is not the leader of the partition")]
+    NotLeader,
+    /// The broker is stopping.
+    #[error("the broker is stopping")]
+    Stopping,
+}
+
+impl KafkaCode for Missing {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unknown => ErrorCode::UnknownTopicOrPartition,
+            Self::Offline(_) => ErrorCode::KafkaStorageError,
+            // These pass: the client looks for the leader again.
+            Self::BeingRemoved | Self::NotLeader | Self::Stopping => ErrorCode::NotLeaderOrFollower,
+        }
+    }
+}
+
+/// Why a batch was not appended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refused {
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    #[error(transparent)]
+    Missing(#[from] Missing),
+    /// `klamm.storage.limit.bytes` is reached.
+    #[error(
+        "the broker's storage limit is reached{}; hint: lower retention, or raise the Cluster's \
+         storage.size (klamm.storage.limit.bytes)",
+        bucket.as_ref().map_or(String::new(), |why| format!(
+            ", and segments cannot be uploaded to the bucket: {why}"
+        ))
+    )]
+    StorageLimit {
+        /// Why old segments do not go to the bucket, if they should.
+        bucket: Option<String>,
+    },
+    /// The transaction coordinator did not confirm that the partition is part of the transaction.
+    #[error("cannot verify the transaction: {}", .0.name())]
+    Unverified(ErrorCode),
+    /// The schema registry cannot validate the batch at present.
+    #[error("the schema registry cannot validate the batch: {0}")]
+    Unvalidated(String),
+    /// The cluster is a read-only copy.
+    #[error("this cluster is a read-only copy; hint: produce to the cluster that owns the bucket")]
+    Copy,
+    /// Fewer replicas are in sync than `min.insync.replicas` asks for.
+    #[error("{in_sync} replica(s) are in sync, but min.insync.replicas is {wanted}")]
+    NotEnoughReplicas { in_sync: usize, wanted: i32 },
+}
+
+impl KafkaCode for Refused {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Append(error) => error.code(),
+            Self::Missing(missing) => missing.code(),
+            // Retriable: the client tries again, and finds room once retention has made some.
+            Self::StorageLimit { .. } => ErrorCode::KafkaStorageError,
+            Self::Copy => ErrorCode::PolicyViolation,
+            Self::Unverified(ErrorCode::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
+            // As in Kafka: not all producers retry a coordinator's errors in a Produce response.
+            Self::Unverified(code) if code.is_retriable() => ErrorCode::NotEnoughReplicas,
+            Self::Unverified(code) => *code,
+            Self::NotEnoughReplicas { .. } | Self::Unvalidated(_) => ErrorCode::NotEnoughReplicas,
+        }
+    }
+}

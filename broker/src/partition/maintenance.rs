@@ -1,0 +1,145 @@
+//! Background work on a partition's log: rolling, retention, compaction, caches, open files and statistics.
+
+use std::time::Duration;
+
+use engine::{Now, Offset};
+use storage::{CompactJob, RemoveJob, Replaced};
+
+use super::Partition;
+
+/// The size of a log that this broker leads, and the lag of its followers.
+pub(crate) struct LeaderStats {
+    pub(crate) bytes: u64,
+    pub(crate) segments: usize,
+    /// How many records the slowest follower lacks.
+    pub(crate) replica_lag: i64,
+}
+
+impl Partition {
+    /// Returns `None` unless this replica leads.
+    pub(crate) fn leader_stats(&self) -> Option<LeaderStats> {
+        let replica_lag = self.replica.progress()?.lag(self.log.state().end());
+        Some(LeaderStats {
+            bytes: self.log.size_bytes(),
+            segments: self.log.segment_count(),
+            replica_lag,
+        })
+    }
+
+    /// The bytes on local disk.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.log.size_bytes()
+    }
+
+    /// Makes the next write start a new segment.
+    pub(crate) fn request_roll(&mut self) {
+        self.log.request_roll();
+    }
+
+    /// Whether the active segment must be rolled so that retention can delete it.
+    pub(crate) fn has_expired(&self, now: Now) -> bool {
+        self.log.has_expired(now)
+    }
+
+    /// Expires idle producers and applies retention. The job deletes the files.
+    pub(crate) fn apply_retention(&mut self, now: Now) -> Option<RemoveJob> {
+        self.log.expire_producers(now);
+        let removal = self.log.retain(now);
+        if removal.is_some() {
+            self.wake_all();
+        }
+        removal
+    }
+
+    /// Moves the log start offset forward. The job deletes the segments below it.
+    pub(crate) fn advance_start(&mut self, to: Offset) -> Option<RemoveJob> {
+        let removal = self.log.advance_start(to);
+        self.wake_all();
+        removal
+    }
+
+    /// Whether a producer snapshot waits for the next flush.
+    pub(crate) fn has_unwritten_snapshots(&self) -> bool {
+        self.log.owes_snapshots()
+    }
+
+    /// How long the files of a deleted segment stay, so that reads in progress can finish.
+    pub(crate) fn delete_delay(&self) -> Duration {
+        self.settings.delete_delay
+    }
+
+    /// Registers a job that deletes segments, without the files that the log uses again. Returns `None` if the partition is
+    /// closed. Otherwise, [`Self::file_job_ended`] must follow.
+    pub(crate) fn begin_removal(&mut self, job: RemoveJob) -> Option<RemoveJob> {
+        self.begin_file_job().then(|| job.sparing(&self.log))
+    }
+
+    /// Registers the next step of a compaction, unless it was interrupted. [`Self::file_job_ended`] must follow.
+    pub(crate) fn begin_compaction_step(&mut self, job: &CompactJob) -> bool {
+        self.log.is_compacted_by(job) && self.begin_file_job()
+    }
+
+    fn begin_file_job(&mut self) -> bool {
+        self.jobs.removing += u32::from(self.is_here());
+        self.is_here()
+    }
+
+    /// Reports the end of a removal or a compaction step, whether or not it succeeded.
+    pub(crate) fn file_job_ended(&mut self) {
+        self.jobs.removing -= 1;
+        self.jobs.done.notify_waiters();
+    }
+
+    /// Whether the active segment has reached `max.compaction.lag.ms`.
+    pub(crate) fn is_compaction_overdue(&self, now: Now) -> bool {
+        self.log.is_roll_due(self.settings.log.compaction_lag_max_ms, now)
+    }
+
+    /// Begins a pass over the log, if there is enough to gain. The keys may take so many bytes.
+    pub(crate) fn compact_job(&mut self, now: Now, keys_bytes_max: usize) -> Option<CompactJob> {
+        let job = self.log.compact_job(now, keys_bytes_max)?;
+        let place = &self.settings.place;
+        let are_all_in_sync = place.replicas.iter().all(|id| place.isr.contains(id));
+        // One that was away for longer than deletions are told would bring back what was deleted.
+        Some(if are_all_in_sync { job } else { job.keeping_tombstones() })
+    }
+
+    /// Switches to the segments that a compaction step wrote.
+    pub(crate) fn apply_compaction(&mut self, replaced: Replaced) {
+        self.log.compacted(replaced);
+    }
+
+    pub(crate) fn end_compaction(&mut self, job: &CompactJob) {
+        self.log.compaction_ended(job);
+    }
+
+    /// The size of the tail cache.
+    pub(crate) fn tail_bytes(&self) -> usize {
+        self.log.tail_bytes()
+    }
+
+    /// Shrinks the tail cache to at most `keep` bytes, and returns the bytes freed.
+    pub(crate) fn trim_tail(&mut self, keep: usize) -> usize {
+        self.log.trim_tail(keep)
+    }
+
+    /// Ages the record of which batches were recently verified.
+    pub(crate) fn expire_read_caches(&mut self) {
+        self.log.expire_read_caches();
+    }
+
+    /// Closes the files that have no unflushed data.
+    pub(crate) fn release_files(&mut self) {
+        self.log.release_files();
+    }
+
+    /// Closes the files of a partition that nobody used since `idle`.
+    pub(crate) fn rest(&mut self, now: Now, idle: Duration) {
+        if !self.scheduled.write
+            && !self.jobs.is_flushing
+            && now.tick.saturating_sub(self.used_at) >= idle
+        {
+            self.log.release_files();
+        }
+    }
+}

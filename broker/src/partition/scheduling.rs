@@ -1,0 +1,42 @@
+//! Records which of the shard's work lists contain a partition, so that none contains it twice.
+
+use super::Partition;
+
+#[derive(Default)]
+pub(super) struct Scheduled {
+    /// It is written at the end of this poll round.
+    pub(super) write: bool,
+    /// A task writes its queue through the write pool.
+    pub(super) write_task: bool,
+    /// The next periodic flush includes it.
+    flush: bool,
+    /// It counts against the open-file limit.
+    open_files: bool,
+}
+
+impl Partition {
+    pub(crate) fn has_write_task(&self) -> bool {
+        self.scheduled.write_task
+    }
+
+    pub(crate) fn set_write_task(&mut self, is_running: bool) {
+        assert_ne!(self.scheduled.write_task, is_running, "a partition has at most one write task");
+        self.scheduled.write_task = is_running;
+    }
+
+    /// Records whether the next periodic flush includes the partition, and returns whether it did before.
+    pub(crate) fn set_flush_listed(&mut self, is_listed: bool) -> bool {
+        std::mem::replace(&mut self.scheduled.flush, is_listed)
+    }
+
+    /// Counts the partition against the open-file limit. Returns `false` if it was counted already.
+    pub(crate) fn track_open_files(&mut self) -> bool {
+        !std::mem::replace(&mut self.scheduled.open_files, true)
+    }
+
+    /// Stops counting the partition if it has no open file. Returns whether it still counts.
+    pub(crate) fn refresh_open_files(&mut self) -> bool {
+        self.scheduled.open_files = self.log.open_files() > 0;
+        self.scheduled.open_files
+    }
+}

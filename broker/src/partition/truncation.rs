@@ -1,0 +1,106 @@
+//! Executes the truncations that the replica state machine plans, and keeps the checkpoints consistent with them.
+
+use engine::Offset;
+use engine::replication::replica::{Event, State, Truncation, TruncationKind};
+use storage::{Checkpoint, TruncateJob, TruncateTicket};
+
+use super::Partition;
+
+impl Partition {
+    pub(super) fn plan_truncation(&mut self, to: Offset, kind: TruncationKind, is_committed: bool) {
+        let leader_epoch = self.leader_epoch();
+        self.step(Event::PlanTruncation(Truncation { leader_epoch, to, kind, is_committed }));
+    }
+
+    /// The truncation that waits for the checkpoint files, if any.
+    pub(crate) fn planned_truncation(&self) -> Option<Truncation> {
+        if let State::TruncationPlanned(plan) = self.replica.state() { Some(*plan) } else { None }
+    }
+
+    /// Whether a truncation job is running.
+    pub(crate) fn is_truncating(&self) -> bool {
+        matches!(self.replica.state(), State::Truncating(_))
+    }
+
+    /// Whether a stored checkpoint stays valid during a truncation, because it claims no record that is removed.
+    pub(crate) fn checkpoint_allows(&self, stored: &Checkpoint, plan: Truncation) -> bool {
+        let Checkpoint { recovery_point, high_watermark, cleaned, .. } = stored;
+        let claimed = [*recovery_point, *high_watermark, cleaned.unwrap_or(0)];
+        let keeps_records = !plan.is_full() && plan.to > self.log.local_start();
+        keeps_records && claimed.iter().all(|claimed| *claimed <= plan.to)
+    }
+
+    /// Starts a truncation unless it is obsolete. The checkpoints must allow it, and no job may be running.
+    pub(crate) fn start_truncation(&mut self, plan: Truncation) -> Option<TruncateJob> {
+        self.planned_truncation().filter(|own| *own == plan)?;
+        self.step(Event::StartTruncation(plan));
+        let remote_end = self.remote_check.reset.take();
+        if !self.is_truncating() {
+            return None;
+        }
+        let truncation = match plan.kind {
+            TruncationKind::Suffix => storage::Truncation::To(plan.to),
+            TruncationKind::Full => storage::Truncation::StartAt(plan.to),
+            TruncationKind::ToRemoteEnd => {
+                storage::Truncation::Behind(*remote_end.expect("it is set with the plan"))
+            }
+        };
+        assert!(!self.jobs.is_flushing, "a flush would record offsets that are being removed");
+        // Other tasks wait for this job as they do for a flush.
+        self.jobs.is_flushing = true;
+        self.log.forget_queued();
+        Some(self.log.truncate_job(truncation))
+    }
+
+    pub(crate) fn complete_truncation(&mut self, ticket: TruncateTicket) {
+        self.jobs.flush_ended();
+        // The partition may have been closed during the job.
+        let State::Truncating(plan) = *self.replica.state() else { return };
+        let (before, watermark) = (self.log.state().end(), self.log.state().high_watermark());
+        if let Err(error) = self.log.truncated(ticket) {
+            tracing::error!(partition = %self.name(), %error, "cannot truncate the log");
+            return self.step(Event::TruncationFailed);
+        }
+        let to = self.log.state().end();
+        self.may_be_readded &= !plan.is_full();
+        if plan.kind == TruncationKind::ToRemoteEnd {
+            tracing::info!(
+                partition = %self.name(), from = before, to,
+                "restarted the local log at a later offset; earlier records are in remote storage"
+            );
+        } else if plan.is_committed {
+            tracing::error!(
+                partition = %self.name(), from = before, to, watermark,
+                "truncated committed records that the leader does not have"
+            );
+        } else {
+            tracing::info!(
+                partition = %self.name(), from = before, to, "truncated the log to match the leader"
+            );
+        }
+        self.step(Event::Truncated);
+    }
+
+    /// The offsets to store in the checkpoint files. They are lowered while a truncation is planned or running.
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
+        match self.replica.state() {
+            State::TruncationPlanned(plan) | State::Truncating(plan) if plan.is_full() => {
+                self.log.checkpoint_before_start_at(plan.to)
+            }
+            State::TruncationPlanned(plan) | State::Truncating(plan) => {
+                self.log.checkpoint_before_cut(plan.to)
+            }
+            _ => self.log.checkpoint(),
+        }
+    }
+
+    /// Whether `plan` gave the log a new start offset that the checkpoint files have yet to record.
+    pub(crate) fn needs_checkpoint(&self, plan: Truncation) -> bool {
+        *self.replica.state() == State::Checkpointing(plan)
+    }
+
+    /// Reports that the checkpoint files record the result of `plan`.
+    pub(crate) fn checkpointed(&mut self, plan: Truncation) {
+        self.step(Event::Checkpointed(plan));
+    }
+}

@@ -1,0 +1,114 @@
+//! Caches connections to other brokers, for request and response traffic. A cache stays on one thread.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::connection::Connection;
+use engine::BrokerId;
+use tokio::sync::Mutex;
+use wire::{ApiKey, Request};
+
+use crate::ids::PartitionId;
+use crate::node::Node;
+use crate::peer::Purpose;
+
+/// How often a waiting caller checks that its destination is still the leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Selects a connection. A request that waits delays the later ones on its connection, so callers separate their traffic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ConnectionKey {
+    pub(crate) broker: BrokerId,
+    pub(crate) purpose: Purpose,
+    /// Set if the connection carries only this API.
+    pub(crate) api: Option<ApiKey>,
+    /// Distinguishes connections that are otherwise alike.
+    pub(crate) index: usize,
+}
+
+impl ConnectionKey {
+    /// The single connection to a broker for a purpose.
+    pub(crate) fn new(broker: BrokerId, purpose: Purpose) -> Self {
+        Self { broker, purpose, api: None, index: 0 }
+    }
+}
+
+/// Why a request to another broker has no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("its address is not known")]
+    NoAddress,
+    #[error(transparent)]
+    Client(#[from] client::Error),
+}
+
+/// Locked while connecting.
+type Slot = Rc<Mutex<Option<Connection>>>;
+
+/// Connections that are opened on first use, and again after they close.
+pub(crate) struct PeerConnections {
+    node: Arc<Node>,
+    slots: RefCell<BTreeMap<ConnectionKey, Slot>>,
+}
+
+impl PeerConnections {
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        Self { node: Arc::clone(node), slots: RefCell::default() }
+    }
+
+    /// Returns an open connection.
+    pub(crate) async fn get(&self, key: ConnectionKey) -> Result<Connection, PeerError> {
+        let slot = Rc::clone(self.slots.borrow_mut().entry(key).or_default());
+        let mut slot = slot.lock().await;
+        if let Some(connection) = slot.as_ref().filter(|it| !it.is_closed()) {
+            return Ok(connection.clone());
+        }
+        let (host, port) = self.node.address_of(key.broker).ok_or(PeerError::NoAddress)?;
+        Ok(slot.insert(self.node.peers.connect(&host, port, key.purpose).await?).clone())
+    }
+
+    /// Sends a request once. After a failure, all connections to that broker for the same purpose and API are reopened:
+    /// they are probably dead too, and each would cost a timeout.
+    pub(crate) async fn send<R: Request>(
+        &self,
+        key: ConnectionKey,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, PeerError> {
+        let connection = self.get(key).await?;
+        // Some APIs between brokers are not advertised.
+        let version = connection.version::<R>(i16::MAX).unwrap_or(*R::VERSIONS.start());
+        let response = connection.ask_at(request, version, timeout).await;
+        if response.is_err() {
+            self.retain(|other| ConnectionKey { index: key.index, ..*other } != key);
+        }
+        Ok(response?)
+    }
+
+    /// Drops the other connections. Each closes when its requests have ended.
+    pub(crate) fn retain(&self, keep: impl Fn(&ConnectionKey) -> bool) {
+        self.slots.borrow_mut().retain(|key, _| keep(key));
+    }
+}
+
+/// Waits for a response from a partition's leader. Returns `None` once the partition has another leader, or none.
+pub(crate) async fn while_leader<T>(
+    node: &Node,
+    partition: PartitionId,
+    leader: BrokerId,
+    response: impl Future<Output = T>,
+) -> Option<T> {
+    let replaced = async {
+        while node.leader_of(partition) == Some(leader) {
+            node.world.clock.sleep(LEADER_CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        response = response => Some(response),
+        () = replaced => None,
+    }
+}
