@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
+use super::header::GroupHeader;
 use super::offset_store::offset_bytes;
-use super::state::Group;
 use super::{CommitReply, GroupError, Groups, JoinReply, OffsetToCommit, Reply, Request};
 use crate::TopicPartition;
 
@@ -36,8 +36,8 @@ impl Groups {
         self.retained = memory;
     }
 
-    pub(super) fn change_journal(&mut self, id: &Arc<str>, change: impl FnOnce(&mut Group)) {
-        let group = self.group_mut(id);
+    pub(super) fn change_journal(&mut self, id: &Arc<str>, change: impl FnOnce(&mut GroupHeader)) {
+        let group = self.group_mut(id).header_mut();
         let before = group.journal_bytes();
         change(group);
         let after = group.journal_bytes();

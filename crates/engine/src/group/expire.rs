@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use super::incremental::Incremental;
 use super::offset_store::GroupOffsets;
 use super::offsets::CommittedOffset;
+use super::protocol::Group;
 use super::records::GroupRecord;
-use super::state::Group;
 use super::{GroupConfig, GroupError, GroupState};
 use crate::{Now, TopicId, TopicPartition};
 
@@ -49,12 +48,12 @@ impl Group {
         let mut all = true;
         for (partition, offset) in offsets {
             if self.is_expired(partition, offset, now, config) {
-                out.push(GroupRecord::offset_tombstone(&self.id, partition));
+                out.push(GroupRecord::offset_tombstone(self.id(), partition));
             } else {
                 all = false;
             }
         }
-        if all && self.current_state() == GroupState::Empty && self.pending.is_empty() {
+        if all && self.current_state() == GroupState::Empty && self.header().pending.is_empty() {
             self.tombstones_of_group(out);
         }
     }
@@ -66,26 +65,9 @@ impl Group {
         now: Now,
         config: &GroupConfig,
     ) -> bool {
-        let since = match (&self.protocol_type, self.state) {
-            _ if self.incremental.is_some() => {
-                let emptied = self.incremental.as_ref().and_then(Incremental::empty_since_ms);
-                offset.committed_at_ms.max(emptied.unwrap_or(i64::MIN))
-            }
-            // Only stores offsets: each counts from its commit.
-            (None, _) => offset.committed_at_ms,
-            // All count from when the last member left, but for what was committed since: whoever moves a group that
-            // has rested for long means it to go on from there.
-            (Some(_), GroupState::Empty) => {
-                offset.committed_at_ms.max(self.state_since_ms.unwrap_or(i64::MIN))
-            }
-            // Offsets of topics that the group no longer reads.
-            (Some(_), GroupState::Stable)
-                if self.uses_consumer_protocol() && self.subscribed.is_some() =>
-            {
-                offset.committed_at_ms
-            }
-            (Some(_), _) => return false,
-        };
+        let Some(start_ms) = self.retention_start_ms() else { return false };
+        // An offset that was committed after the last member left counts from its commit: a reset of a long-idle group must last.
+        let since = offset.committed_at_ms.max(start_ms);
         if self.reads(&partition.topic) {
             return false;
         }
@@ -99,13 +81,13 @@ impl Group {
     }
 
     fn tombstones_of_group(&self, out: &mut Tombstones) {
-        for reset in &self.resets {
-            out.push(GroupRecord::reset_tombstone(&self.id, &reset.token));
+        for reset in &self.header().resets {
+            out.push(GroupRecord::reset_tombstone(self.id(), &reset.token));
         }
-        for record in self.incremental.iter().flat_map(Incremental::tombstones) {
+        for record in self.tombstones() {
             out.push(record);
         }
-        out.push(GroupRecord::group_tombstone(&self.id));
+        out.push(GroupRecord::group_tombstone(self.id()));
     }
 
     /// Tombstones for the offsets of `topic`. There may be another one of its name by now, and commits to that.
@@ -120,7 +102,7 @@ impl Group {
         let to = TopicPartition::new(Arc::clone(topic), i32::MAX);
         for (partition, offset) in offsets.range(from..=to) {
             if offset.topic_id.is_zero() || offset.topic_id == id {
-                out.push(GroupRecord::offset_tombstone(&self.id, partition));
+                out.push(GroupRecord::offset_tombstone(self.id(), partition));
             }
         }
     }
@@ -132,7 +114,7 @@ impl Group {
         }
         let mut out = Tombstones { records: Vec::new(), room: usize::MAX, full: false };
         for partition in offsets.keys() {
-            out.push(GroupRecord::offset_tombstone(&self.id, partition));
+            out.push(GroupRecord::offset_tombstone(self.id(), partition));
         }
         self.tombstones_of_group(&mut out);
         Ok(out.records)

@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::header::GroupHeader;
 use super::offset_store::{GroupOffsets, Superseded};
-use super::state::Group;
 use super::{FetchedOffset, Groups, OffsetsWanted};
 use crate::metadata::Image;
 use crate::{TopicId, TopicPartition};
@@ -22,8 +22,8 @@ impl Groups {
     pub fn fetch_offsets(&mut self, group: &str, wanted: &OffsetsWanted) -> Vec<FetchedOffset> {
         let superseded = self.offsets.superseded(group);
         let offsets = self.offsets.of(group);
-        let mut missing = Group::new(Arc::from(group));
-        let group = self.groups.get_mut(group).unwrap_or(&mut missing);
+        let mut missing = GroupHeader::new(Arc::from(group));
+        let group = self.groups.get_mut(group).map_or(&mut missing, |group| group.header_mut());
         group.fetch_offsets(wanted, offsets, &superseded, self.cluster.image())
     }
 
@@ -47,7 +47,7 @@ impl Groups {
     }
 }
 
-impl Group {
+impl GroupHeader {
     fn fetch_offsets(
         &mut self,
         wanted: &OffsetsWanted,

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use super::offset_store::GroupOffsets;
-use super::state::Group;
+use super::protocol::Group;
 use super::{GroupState, Groups};
 use crate::metadata::Image;
 use crate::{Offset, TopicId, TopicPartition};
@@ -126,8 +126,10 @@ impl Groups {
     pub fn progress(&self) -> Vec<Progress> {
         self.groups
             .values()
-            .map(|group| group.progress(self.offsets.of(&group.id), self.cluster.image()))
-            .chain(self.share.progress(&*self.cluster))
+            .map(|group| match group {
+                Group::Share(group) => group.progress(self.cluster.image()),
+                _ => group.progress(self.offsets.of(group.id()), self.cluster.image()),
+            })
             .collect()
     }
 }
@@ -141,7 +143,7 @@ impl Group {
             completed: 0,
         });
         Progress {
-            group: Arc::clone(&self.id),
+            group: Arc::clone(self.id()),
             kind: self.kind(),
             state: self.current_state(),
             members: self.member_count(),

@@ -23,25 +23,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod budget;
+mod classic;
 mod cluster;
 mod error;
 mod expire;
 mod fetch;
+mod header;
 mod incremental;
-mod join;
 mod lag;
-mod membership;
 mod offset_store;
 mod offsets;
 mod pending;
-mod rebalance;
+mod protocol;
 mod records;
 mod reply;
 mod request;
 mod reset;
 mod share;
-mod state;
-mod sync;
 mod transactional;
 mod truncation;
 mod typed;
@@ -66,10 +64,11 @@ pub use request::{
 pub use share::{ShareGroup, ShareStep};
 pub use typed::{ConsumerHeartbeat, DeleteGroup, StreamsHeartbeat, TypedRequest};
 
+use self::classic::ClassicGroup;
 use self::expire::Tombstones;
 use self::offset_store::OffsetStore;
+use self::protocol::{Group, Step};
 use self::records::{GroupRecord, GroupSnapshot};
-use self::state::{Group, Step};
 use crate::{Now, Token, TopicId};
 
 /// What bounds groups and offsets. Durations; the names of Kafka's settings stand beside.
@@ -112,13 +111,12 @@ impl Default for GroupConfig {
     }
 }
 
-/// What the host must do, in this order: append all `records` as **one batch**, wait until that batch
-/// and everything before it is committed, say so ([`Groups::committed`]), then send the `replies`.
+/// The result of a step. The host appends all `records` as **one batch**, waits until that batch and all earlier ones are
+/// committed, calls [`Groups::committed`], and then sends the `replies`.
 ///
-/// Steps follow each other without waiting: replies are released in the order of the steps. While the log takes
-/// nothing, the host asks for no step. When an append fails all the same, memory is ahead of the log: the host takes
-/// the open tokens with [`Groups::close`], answers them and the unreleased replies with `NOT_COORDINATOR`, and loads
-/// the partition anew.
+/// Steps do not wait for each other, and replies are sent in the order of the steps. The host runs no step while the log
+/// rejects writes. If an append fails anyway, memory is ahead of the log: the host fails all unanswered requests with
+/// `NOT_COORDINATOR`, and loads the partition again.
 #[derive(Debug, Default, PartialEq)]
 #[must_use = "records must be appended and replies sent"]
 pub struct Effects {
@@ -145,7 +143,8 @@ pub struct Groups {
     group_bytes: usize,
     retained: RetainedMemory,
     offsets: OffsetStore,
-    share: share::ShareGroups,
+    /// The pending dead letters that deletions have discarded, by share group.
+    discarded_dead_letters: Vec<(Arc<str>, u64)>,
 }
 
 impl Groups {
@@ -161,7 +160,7 @@ impl Groups {
             group_bytes: 0,
             retained: RetainedMemory { used: 0, limit: usize::MAX },
             offsets: OffsetStore::default(),
-            share: share::ShareGroups::default(),
+            discarded_dead_letters: Vec::new(),
         }
     }
 
@@ -178,7 +177,7 @@ impl Groups {
     /// # Errors
     /// When key or value do not decode; the state is unchanged and loading may go on.
     pub fn apply(&mut self, record: &EncodedRecord) -> Result<(), RecordError> {
-        if self.share.replay(record)? {
+        if self.replay_share_record(record)? {
             return Ok(());
         }
         match GroupRecord::decode(record)? {
@@ -192,12 +191,11 @@ impl Groups {
 
     /// The log is read: starts the timers of the restored members.
     pub fn loaded(&mut self, now: Now) -> Effects {
-        self.share.restart_sessions(&*self.cluster, now);
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         let mut records = Vec::new();
         let mut replies = Vec::new();
         for id in ids {
-            let (_, step) = self.with(&id, now, Group::start_timers);
+            let (_, step) = self.with(&id, now, |group, step| group.start_timers(step));
             records.extend(step.0);
             replies.extend(step.1);
         }
@@ -207,9 +205,6 @@ impl Groups {
     /// Takes a request. The reply to `token` is in these effects or, for parked joins and syncs, in
     /// the effects of a later call.
     pub fn step(&mut self, token: Token, request: Request, now: Now) -> Effects {
-        if let Some(effects) = self.administer_share_group(token, &request, now) {
-            return effects;
-        }
         if let Some(reply) = self.refuse_growth(&request) {
             return self.finish(Vec::new(), vec![(token, reply)]);
         }
@@ -232,6 +227,10 @@ impl Groups {
                     group.delete_offsets(&request, step)
                 });
                 (Some(Reply::DeleteOffsets(done)), gathered)
+            }
+            Request::DeleteGroup(id) if self.is_share_group(&id) => {
+                let (result, gathered) = self.delete_share_group(&id, now);
+                (Some(Reply::DeleteGroup(result)), gathered)
             }
             Request::DeleteGroup(id) => {
                 let (done, gathered) = self.existing(&id, now, |group, step| {
@@ -257,10 +256,7 @@ impl Groups {
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Result<(), GroupError> {
         self.check_group(&request.group).map_err(to_member)?;
         let (alive, _) =
-            self.touch(&request.group, now, |group, step| match &mut group.incremental {
-                Some(group) => group.classic_heartbeat(&request.member, step),
-                None => group.heartbeat(request, step.now),
-            });
+            self.touch(&request.group, now, |group, step| group.classic_heartbeat(request, step));
         if alive.is_ok() && self.has_outdated_members(&request.group, now) {
             return Err(GroupError::RebalanceInProgress);
         }
@@ -270,20 +266,19 @@ impl Groups {
     /// When [`Groups::tick`] should be called next, in monotonic time. Ticking early or late is
     /// harmless (late ticks delay timeouts).
     pub fn next_deadline(&self) -> Option<Duration> {
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.share.deadline).min()
+        self.timers.first().map(|(at, _)| *at)
     }
 
     /// Lets time pass: session, rebalance and sync timeouts, the initial delay.
     pub fn tick(&mut self, now: Now) -> Effects {
-        if let Some(effects) = self.expire_share_members(now) {
-            return effects;
-        }
         let mut records = Vec::new();
         let mut replies = Vec::new();
         let due: Vec<_> = self.timers.iter().take_while(|(at, _)| *at <= now.tick).collect();
         let due: Vec<_> = due.into_iter().map(|(_, id)| Arc::clone(id)).collect();
         for id in due {
-            if GroupRecord::sizes(&records) > self.config.max_batch_bytes / 2 {
+            // A share group can fill a batch on its own.
+            let limit = if self.is_share_group(&id) { 0 } else { self.config.max_batch_bytes / 2 };
+            if GroupRecord::sizes(&records) > limit {
                 break; // The rest stays due.
             }
             // What is due is done whenever a group is looked at.
@@ -297,10 +292,9 @@ impl Groups {
     /// Has time stand still after the fact: for `pause` until now nothing could be written, and members may have been
     /// refused. Nobody is dropped for that. Call it before anything else once the log takes records again.
     pub fn put_off(&mut self, pause: Duration, now: Now) {
-        self.share.restart_sessions(&*self.cluster, now);
         let ids: Vec<_> = self.timers.iter().map(|(_, id)| Arc::clone(id)).collect();
         for id in ids {
-            self.touch(&id, now, |group, step| group.put_off(pause, step.now));
+            self.touch(&id, now, |group, step| group.extend_timers(pause, step));
         }
     }
 
@@ -313,8 +307,8 @@ impl Groups {
             if out.full {
                 break;
             }
-            if self.offsets.pending.of(&group.id).next().is_none() {
-                group.expire(self.offsets.of(&group.id), now, &self.config, &mut out);
+            if group.as_share().is_none() && self.offsets.pending.of(group.id()).next().is_none() {
+                group.expire(self.offsets.of(group.id()), now, &self.config, &mut out);
             }
         }
         (self.finish_tombstones(out.records), out.full)
@@ -328,7 +322,7 @@ impl Groups {
         }
         let mut out = Tombstones::new(&self.config);
         for group in self.groups.values() {
-            let offsets = self.offsets.including_pending(&group.id);
+            let offsets = self.offsets.including_pending(group.id());
             for (topic, id) in topics {
                 group.forget_topic(&offsets, topic, *id, &mut out);
             }
@@ -339,23 +333,17 @@ impl Groups {
     /// What a classic group looks like; `None` if it does not exist (DescribeGroups answers state `Dead`,
     /// from version 6 on `GROUP_ID_NOT_FOUND`).
     pub fn describe(&self, group: &str) -> Option<Description> {
-        self.groups.get(group).filter(|it| it.incremental.is_none()).map(Group::describe)
+        self.groups.get(group).and_then(Group::as_classic).map(ClassicGroup::describe)
     }
 
     /// All groups. The host filters by state and type.
     pub fn list(&self) -> Vec<Listed> {
-        self.groups.values().map(Group::listed).chain(self.share.list()).collect()
+        self.groups.values().map(Group::listed).collect()
     }
 
     /// What members take in memory with what they have brought and were given, about.
     pub fn member_bytes(&self) -> usize {
-        self.member_bytes + self.share.bytes
-    }
-
-    /// Ends this coordinator: the tokens of all parked requests, to be answered `NOT_COORDINATOR`.
-    pub fn close(self) -> Vec<Token> {
-        let members = self.groups.into_values().flat_map(|group| group.members.into_values());
-        members.flat_map(|member| member.joining.into_iter().chain(member.syncing)).collect()
+        self.member_bytes
     }
 }
 
@@ -373,7 +361,9 @@ impl Groups {
                 Some(GroupError::InconsistentGroupProtocol)
             }
             Ok(()) if is_new && !request.member_id.is_empty() => Some(GroupError::UnknownMemberId),
-            Ok(()) if group.is_some_and(|it| it.incremental.is_some() && it.member_count() > 0) => {
+            Ok(())
+                if group.is_some_and(|it| it.as_classic().is_none() && it.member_count() > 0) =>
+            {
                 None
             }
             Ok(()) => request.lacks_room(group, &self.config),
@@ -387,12 +377,13 @@ impl Groups {
             if request.member_id.is_empty() {
                 group.convert_empty_to_classic(step);
             }
-            if group.incremental.is_none() {
-                return group.join(token, request, is_new, step);
-            }
-            let refused = |error| JoinReply::refused(error, Arc::clone(&request.member_id));
-            let reply = group.join_incremental(request, step).unwrap_or_else(refused);
-            step.reply(token, Reply::Join(reply));
+            let result = match group {
+                Group::Classic(group) => return group.join(token, request, is_new, step),
+                Group::Consumer(group) => group.join_incremental(request, step),
+                Group::Streams(_) | Group::Share(_) => Err(GroupError::InconsistentGroupProtocol),
+            };
+            let rejected = |error| JoinReply::refused(error, Arc::clone(&request.member_id));
+            step.reply(token, Reply::Join(result.unwrap_or_else(rejected)));
         });
         gathered
     }
@@ -400,9 +391,12 @@ impl Groups {
     fn sync(&mut self, token: Token, request: SyncRequest, now: Now) -> (Option<Reply>, Gathered) {
         let id = Arc::clone(&request.group);
         let (parked, gathered) = self.of_member(&id, now, |group, step| {
-            match &mut group.incremental {
-                Some(group) => step.reply(token, Reply::Sync(group.classic_sync(&request, step))),
-                None => group.sync(token, request, step),
+            match group {
+                Group::Classic(group) => group.sync(token, request, step),
+                Group::Consumer(group) => {
+                    step.reply(token, Reply::Sync(group.membership.classic_sync(&request, step)))
+                }
+                Group::Streams(_) | Group::Share(_) => return Err(GroupError::UnknownMemberId),
             }
             Ok(())
         });
@@ -410,8 +404,12 @@ impl Groups {
     }
 
     fn leave(&mut self, request: &LeaveRequest, now: Now) -> (Option<Reply>, Gathered) {
-        let (done, gathered) =
-            self.of_member(&request.group, now, |group, step| Ok(group.leave(request, step)));
+        let (done, gathered) = self.of_member(&request.group, now, |group, step| match group {
+            Group::Classic(group) => Ok(group.leave(request, step)),
+            Group::Consumer(group) => Ok(group.leave(request, step.now)),
+            Group::Streams(group) => Ok(group.leave(request, step.now)),
+            Group::Share(_) => Err(GroupError::UnknownMemberId),
+        });
         let reply = done.unwrap_or_else(|error| {
             if error == GroupError::InvalidGroupId {
                 return LeaveReply { error: Some(error), members: Vec::new() };
@@ -426,22 +424,18 @@ impl Groups {
     fn commit(&mut self, request: &CommitRequest, now: Now) -> (Option<Reply>, Gathered) {
         let (reply, gathered) = if self.groups.contains_key(&request.group) {
             self.with(&request.group, now, |group, step| {
-                let admitted = match &group.incremental {
-                    Some(group) => group.check_commit(request),
-                    None => group.admit_commit(&request.member, step.now),
-                };
-                match admitted {
+                match group.check_commit(request, step.now) {
                     Ok(()) => group.commit(request, step),
                     Err(error) => CommitReply::refused(request, error),
                 }
             })
-        } else if request.member.generation >= 0 || self.is_share_group(&request.group) {
+        } else if request.member.generation >= 0 {
             let error = GroupError::GroupIdNotFound;
             (CommitReply::refused(request, error), Gathered::default())
         } else {
             // A group that only stores offsets comes to be with its first one.
             let mut step = self.new_step(now);
-            let reply = Group::new(Arc::clone(&request.group)).commit(request, &mut step);
+            let reply = Group::for_offsets(&request.group).commit(request, &mut step);
             (reply, (step.records, step.replies))
         };
         (Some(Reply::Commit(reply)), gathered)
@@ -452,11 +446,14 @@ impl Groups {
         request: &ResetRequest,
         now: Now,
     ) -> (Result<ResetReply, GroupError>, Gathered) {
+        if self.is_share_group(&request.group) {
+            return self.reset_share_group(request, now);
+        }
         if let Err(error) = request.check(&self.config) {
             return (Err(error), Gathered::default());
         }
         let group = self.groups.get(&request.group);
-        if let Some(done) = group.and_then(|group| group.reset_done(&request.token)) {
+        if let Some(done) = group.and_then(|group| group.header().reset_done(&request.token)) {
             return (Ok(done), Gathered::default());
         }
         if group.is_none() {
@@ -464,7 +461,7 @@ impl Groups {
                 return (Err(GroupError::GroupIdNotFound), Gathered::default());
             }
             let mut step = self.new_step(now);
-            let done = Group::new(Arc::clone(&request.group)).reset(request, &mut step);
+            let done = Group::for_offsets(&request.group).reset(request, &mut step);
             return (done, (step.records, step.replies));
         }
         self.with(&request.group, now, |group, step| group.reset(request, step))
@@ -494,7 +491,7 @@ impl Groups {
     }
 
     fn check_group(&self, id: &str) -> Result<(), GroupError> {
-        if self.groups.contains_key(id) {
+        if self.groups.get(id).is_some_and(|group| group.as_share().is_none()) {
             Ok(())
         } else if id.is_empty() {
             Err(GroupError::InvalidGroupId)
@@ -529,7 +526,7 @@ impl Groups {
     fn group_mut(&mut self, id: &Arc<str>) -> &mut Group {
         self.groups.entry(Arc::clone(id)).or_insert_with(|| {
             self.group_bytes += budget::group_bytes(id);
-            Group::new(Arc::clone(id))
+            Group::for_offsets(id)
         })
     }
 
@@ -537,7 +534,10 @@ impl Groups {
     fn restore(&mut self, id: &Arc<str>, stored: GroupSnapshot) {
         let group = self.group_mut(id);
         let before = group.member_bytes();
-        group.restore(stored);
+        if group.as_share().is_none() {
+            let restored = ClassicGroup::restore(group.header_mut().take_durable(), stored);
+            *group = Group::Classic(Box::new(restored));
+        }
         let after = group.member_bytes();
         self.member_bytes = self.member_bytes - before + after;
     }
@@ -551,10 +551,10 @@ impl Groups {
     ) -> (T, Gathered) {
         self.touch(id, now, |group, step| {
             let result = act(group, step);
-            if group.wake.is_some_and(|wake| wake <= now.tick) {
-                group.on_time(step);
+            if group.header().wake.is_some_and(|wake| wake <= now.tick) {
+                group.run_timers(step);
             }
-            group.flush_incremental(step);
+            group.flush(step);
             group.downgrade_if_due(step);
             result
         })
@@ -577,15 +577,15 @@ impl Groups {
             replies: Vec::new(),
         };
         let group = self.groups.get_mut(id).expect("the caller has looked it up");
-        let (before, bytes_before) = (group.wake, group.member_bytes());
+        let (before, bytes_before) = (group.header().wake, group.member_bytes());
         let result = act(group, &mut step);
-        group.flush_incremental(&mut step);
+        group.flush(&mut step);
         self.member_bytes = self.member_bytes - bytes_before + group.member_bytes();
-        if group.wake != before {
+        if group.header().wake != before {
             if let Some(before) = before {
                 self.timers.remove(&(before, Arc::clone(id)));
             }
-            if let Some(wake) = group.wake {
+            if let Some(wake) = group.header().wake {
                 self.timers.insert((wake, Arc::clone(id)));
             }
         }
@@ -629,6 +629,7 @@ impl Groups {
                 }
             }
             GroupRecord::Encoded(_) => {}
+            GroupRecord::Group { group, value: None } if self.is_share_group(&group) => {}
             GroupRecord::Group { group, value: None } => self.forget_group(&group),
             GroupRecord::Reset { group, value: Some(reset), .. } => {
                 self.change_journal(&group, |group| group.put_reset(reset));
@@ -645,14 +646,18 @@ impl Groups {
     /// stores offsets.
     fn forget_group(&mut self, id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(id) else { return };
-        assert!(group.members.is_empty() || group.wake.is_none(), "only empty groups are deleted");
-        if let Some(wake) = group.wake {
+        assert!(
+            group.as_classic().is_none_or(|it| it.members.is_empty())
+                || group.header().wake.is_none(),
+            "only empty groups are deleted"
+        );
+        if let Some(wake) = group.header().wake {
             self.timers.remove(&(wake, Arc::clone(id)));
         }
         self.member_bytes -= group.member_bytes();
-        let mut rest = Group::new(Arc::clone(id));
-        rest.resets = std::mem::take(&mut group.resets);
-        if self.offsets.of(id).is_empty() && rest.resets.is_empty() {
+        let mut rest = Group::for_offsets(id);
+        rest.header_mut().resets = std::mem::take(&mut group.header_mut().resets);
+        if self.offsets.of(id).is_empty() && rest.header().resets.is_empty() {
             self.group_bytes -= budget::group_bytes(id);
             self.groups.remove(id);
         } else {

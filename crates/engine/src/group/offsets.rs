@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::protocol::{Group, Step};
 use super::records::GroupRecord;
-use super::state::{Group, Step};
 use super::{
     CommitReply, CommitRequest, DeleteOffsetsRequest, DeletedOffsets, GroupConfig, GroupError,
     GroupState, MemberRef, OffsetToCommit,
@@ -99,33 +99,12 @@ pub(super) fn commit_records(
 }
 
 impl Group {
-    /// Whether this member may commit now; commits of members are a sign of life.
-    pub(super) fn admit_commit(&mut self, member: &MemberRef, now: Now) -> Result<(), GroupError> {
-        let (id, instance_id) = (&member.member_id, member.instance_id.as_deref());
-        if member.generation < 0 && self.state == GroupState::Empty {
-            return Ok(());
-        }
-        if member.generation < 0 && id.is_empty() && instance_id.is_none() {
-            // Without a membership only an empty group takes offsets.
-            return Err(GroupError::UnknownMemberId);
-        }
-        self.check_member(id, instance_id, Some(member.generation))?;
-        if member.generation != self.generation {
-            return Err(GroupError::IllegalGeneration);
-        }
-        if self.state == GroupState::CompletingRebalance {
-            return Err(GroupError::RebalanceInProgress);
-        }
-        self.renew_session(id, now);
-        Ok(())
-    }
-
     /// Writes the offsets of an admitted commit: all that are acceptable, or none if they do not fit.
     pub(super) fn commit(&mut self, request: &CommitRequest, step: &mut Step<'_>) -> CommitReply {
         let (reply, mut records) =
             commit_records(request, step.config, step.cluster.image(), step.now);
         if request.member.generation >= 0 {
-            records.extend(self.note_overwritten(request));
+            records.extend(self.header_mut().note_overwritten(request));
         }
         if !GroupRecord::fit(&records, step.config) {
             return CommitReply::refused(request, GroupError::InvalidCommitOffsetSize);
@@ -139,7 +118,10 @@ impl Group {
         request: &DeleteOffsetsRequest,
         step: &mut Step<'_>,
     ) -> Result<DeletedOffsets, GroupError> {
-        if self.state != GroupState::Empty && !self.uses_consumer_protocol() {
+        if self
+            .as_classic()
+            .is_some_and(|it| it.state != GroupState::Empty && !it.uses_consumer_protocol())
+        {
             return Err(GroupError::NonEmptyGroup);
         }
         let mut partitions = Vec::with_capacity(request.partitions.len());
@@ -149,10 +131,10 @@ impl Group {
                 partitions.push((partition.clone(), Some(error)));
                 continue;
             }
-            if step.offsets.of(&self.id).contains_key(partition)
-                || step.offsets.pending.contains(&self.id, partition)
+            if step.offsets.of(self.id()).contains_key(partition)
+                || step.offsets.pending.contains(self.id(), partition)
             {
-                step.records.push(GroupRecord::offset_tombstone(&self.id, partition));
+                step.records.push(GroupRecord::offset_tombstone(self.id(), partition));
             }
             partitions.push((partition.clone(), None));
         }

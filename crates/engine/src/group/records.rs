@@ -20,9 +20,10 @@ use wire::consumer_offsets::{
 use wire::record::{NewRecord, Record};
 use wire::{DecodeError, EncodeError, Message, Reader, Str, TaggedFields, Writer};
 
+use super::classic::ClassicGroup;
+use super::header::GroupHeader;
 use super::offsets::CommittedOffset;
 use super::reset::Reset;
-use super::state::Group;
 use super::{GroupConfig, OffsetMove};
 use crate::{LeaderEpoch, TopicId, TopicPartition};
 
@@ -151,13 +152,13 @@ impl GroupRecord {
         Self::Offset { group: Arc::clone(group), partition, committed: None }
     }
 
-    pub(super) fn of_group(group: &Group) -> Self {
-        Self::Group { group: Arc::clone(&group.id), value: Some(group.snapshot()) }
+    pub(super) fn of_group(group: &ClassicGroup) -> Self {
+        Self::Group { group: Arc::clone(&group.header.id), value: Some(group.snapshot()) }
     }
 
     /// A group that nobody has joined yet.
     pub(super) fn empty_group(group: &Arc<str>) -> Self {
-        let value = Group::new(Arc::clone(group)).snapshot();
+        let value = ClassicGroup::new(GroupHeader::new(Arc::clone(group))).snapshot();
         Self::Group { group: Arc::clone(group), value: Some(value) }
     }
 

@@ -12,10 +12,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::header::GroupHeader;
 use super::offset_store::GroupOffsets;
 use super::offsets::{self, CommittedOffset};
+use super::protocol::{Group, Step};
 use super::records::GroupRecord;
-use super::state::{Group, Step};
 use super::{
     CommitRequest, GroupConfig, GroupError, GroupState, LastReset, OffsetMove, ResetMode,
     ResetReply, ResetRequest,
@@ -87,19 +88,14 @@ impl ResetRequest {
 }
 
 impl Group {
-    /// What this token did, if it was executed.
-    pub(super) fn reset_done(&self, token: &str) -> Option<ResetReply> {
-        let done = self.resets.iter().find(|reset| *reset.token == *token);
-        done.map(|reset| reset.reply(true))
-    }
-
     /// Executes a reset. Nothing has changed when it is refused.
     pub(super) fn reset(
         &mut self,
         request: &ResetRequest,
         step: &mut Step<'_>,
     ) -> Result<ResetReply, GroupError> {
-        if request.expected_generation.is_some_and(|expected| expected != self.generation) {
+        if request.expected_generation.is_some_and(|expected| expected != self.header().generation)
+        {
             return Err(GroupError::IllegalGeneration);
         }
         if self.current_state() != GroupState::Empty && request.mode == ResetMode::Fail {
@@ -107,19 +103,49 @@ impl Group {
         }
         let reset = Reset {
             token: Arc::clone(&request.token),
-            generation: self.generation.checked_add(1).ok_or(GroupError::InvalidRequest)?,
+            generation: self
+                .header()
+                .generation
+                .checked_add(1)
+                .ok_or(GroupError::InvalidRequest)?,
             at_ms: step.now.wall_ms,
-            moves: Self::moves(step.offsets.of(&self.id), request, step.cluster.image()),
+            moves: GroupHeader::moves(step.offsets.of(self.id()), request, step.cluster.image()),
             overwritten: BTreeSet::new(),
             unsettled: request.targets.iter().map(|target| target.partition.clone()).collect(),
         };
-        let mut records = self.records_of(request, &reset, step);
+        let mut records = Vec::from_iter(self.fenced_record(reset.generation, step));
+        records.extend(self.header().records_of(request, &reset, step));
         if !GroupRecord::fit(&records, step.config) {
             return Err(GroupError::InvalidCommitOffsetSize);
         }
         self.fence(reset.generation, step);
         step.records.append(&mut records);
         Ok(reset.reply(false))
+    }
+
+    /// The record of a classic group after [`Self::fence`]. Other types write their own.
+    pub(super) fn fenced_record(&self, generation: i32, step: &Step<'_>) -> Option<GroupRecord> {
+        let mut snapshot = self.as_classic()?.snapshot();
+        snapshot.members.clear();
+        snapshot.generation = generation;
+        snapshot.protocol = None;
+        snapshot.leader = None;
+        snapshot.state_since_ms = step.now.wall_ms;
+        Some(GroupRecord::Group { group: Arc::clone(self.id()), value: Some(snapshot) })
+    }
+
+    /// Removes all members and moves to `generation`.
+    pub(super) fn fence(&mut self, generation: i32, step: &mut Step<'_>) {
+        self.header_mut().fenced_below = Some(generation);
+        self.remove_members(generation, step);
+    }
+}
+
+impl GroupHeader {
+    /// What this token did, if it was executed.
+    pub(super) fn reset_done(&self, token: &str) -> Option<ResetReply> {
+        let done = self.resets.iter().find(|reset| *reset.token == *token);
+        done.map(|reset| reset.reply(true))
     }
 
     fn moves(offsets: &GroupOffsets, request: &ResetRequest, image: &Image) -> Vec<OffsetMove> {
@@ -143,7 +169,7 @@ impl Group {
         reset: &Reset,
         step: &Step<'_>,
     ) -> Vec<GroupRecord> {
-        let mut records = Vec::from_iter(self.fenced_record(reset.generation, step));
+        let mut records = Vec::new();
         records.extend(request.targets.iter().map(|target| GroupRecord::Offset {
             group: Arc::clone(&self.id),
             partition: target.partition.clone(),
@@ -170,42 +196,6 @@ impl Group {
         let kept = config.max_resets_kept.max(1) - 1;
         let excess = self.resets.len().saturating_sub(kept);
         self.resets[..excess].iter().map(|old| GroupRecord::reset_tombstone(&self.id, &old.token))
-    }
-
-    /// The record of a classic group after [`Self::fence`].
-    pub(super) fn fenced_record(&self, generation: i32, step: &Step<'_>) -> Option<GroupRecord> {
-        self.incremental.is_none().then(|| {
-            let mut snapshot = self.snapshot();
-            snapshot.members.clear();
-            snapshot.generation = generation;
-            snapshot.protocol = None;
-            snapshot.leader = None;
-            snapshot.state_since_ms = step.now.wall_ms;
-            GroupRecord::Group { group: Arc::clone(&self.id), value: Some(snapshot) }
-        })
-    }
-
-    /// Drops all members and opens `generation`, empty. Members that were given an id and have not
-    /// come back yet stay welcome.
-    pub(super) fn fence(&mut self, generation: i32, step: &mut Step<'_>) {
-        self.fenced_below = Some(generation);
-        if let Some(group) = &mut self.incremental {
-            return group.fence(generation, step.now);
-        }
-        let ids: Vec<_> = self.members.keys().cloned().collect();
-        for id in ids {
-            self.drop_member(&id, step);
-        }
-        self.unsynced.clear();
-        self.sync_deadline = None;
-        self.join_timer = None;
-        self.generation = generation;
-        self.protocol = None;
-        self.leader = None;
-        self.state = GroupState::Empty;
-        self.came_from_empty = false;
-        self.state_since_ms = Some(step.now.wall_ms);
-        self.refresh_subscriptions();
     }
 
     /// Estimated memory of the journal.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::protocol::Group;
 use super::records::GroupRecord;
 use super::{
     CommitReply, CommitRequest, Effects, EncodedRecord, GroupError, Groups, RecordError, Reply,
@@ -46,22 +47,24 @@ impl Groups {
     fn check_committer(&mut self, request: &CommitRequest) -> Result<(), GroupError> {
         let member = &request.member;
         let Some(group) = self.groups.get_mut(&request.group) else {
-            let may_create = member.generation < 0 && !self.is_share_group(&request.group);
-            return if may_create { Ok(()) } else { Err(GroupError::GroupIdNotFound) };
+            return if member.generation < 0 { Ok(()) } else { Err(GroupError::GroupIdNotFound) };
         };
         let is_anonymous = member.member_id.is_empty() && member.instance_id.is_none();
-        if member.generation < 0 && (is_anonymous || group.member_count() == 0) {
-            return Ok(());
-        }
-        if let Some(group) = &group.incremental {
-            return group.check_commit(request);
-        }
+        let needs_no_membership =
+            member.generation < 0 && (is_anonymous || group.member_count() == 0);
+        let group = match group {
+            Group::Share(_) => return Err(GroupError::GroupIdNotFound),
+            _ if needs_no_membership => return Ok(()),
+            Group::Consumer(group) => return group.membership.check_commit(request),
+            Group::Streams(group) => return group.membership.check_commit(request),
+            Group::Classic(group) => group,
+        };
         group.check_member(
             &member.member_id,
             member.instance_id.as_deref(),
             Some(member.generation),
         )?;
-        if member.generation == group.generation {
+        if member.generation == group.header.generation {
             Ok(())
         } else {
             Err(GroupError::IllegalGeneration)

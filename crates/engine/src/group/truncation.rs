@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use super::offsets::{CommittedOffset, truncation_epoch};
+use super::protocol::{Group, Step};
 use super::records::GroupRecord;
-use super::state::{Group, Step};
 use super::{Gathered, Groups, Request};
 use crate::{Now, TopicPartition};
 
@@ -21,8 +21,9 @@ impl Groups {
             Request::Commit(it) => &it.group,
             _ => return Gathered::default(),
         };
-        let group = self.groups.get(id).filter(|it| it.checked_version != self.cluster_version);
-        match group.map(|it| Arc::clone(&it.id)) {
+        let group =
+            self.groups.get(id).filter(|it| it.header().checked_version != self.cluster_version);
+        match group.map(|it| Arc::clone(it.id())) {
             Some(id) => self.touch(&id, now, Group::apply_truncations).1,
             None => Gathered::default(),
         }
@@ -30,12 +31,13 @@ impl Groups {
 
     /// Whether the next [`Self::apply_truncations`] removes the group's members.
     pub(super) fn has_outdated_members(&mut self, id: &str, now: Now) -> bool {
-        let group = self.groups.get(id).filter(|it| it.checked_version != self.cluster_version);
-        let Some(id) = group.map(|it| Arc::clone(&it.id)) else { return false };
+        let group =
+            self.groups.get(id).filter(|it| it.header().checked_version != self.cluster_version);
+        let Some(id) = group.map(|it| Arc::clone(it.id())) else { return false };
         let check = |group: &mut Group, step: &mut Step<'_>| {
             let outdated = group.outdated_offsets(step);
             if outdated.is_empty() {
-                group.checked_version = step.cluster_version;
+                group.header_mut().checked_version = step.cluster_version;
             }
             group.reads_any(&outdated)
         };
@@ -47,7 +49,7 @@ impl Group {
     /// The offsets that were committed before their partition's latest truncation, with their corrected values.
     fn outdated_offsets(&self, step: &Step<'_>) -> Vec<(TopicPartition, CommittedOffset)> {
         let image = step.cluster.image();
-        let corrected = step.offsets.of(&self.id).iter().filter_map(|(partition, stored)| {
+        let corrected = step.offsets.of(self.id()).iter().filter_map(|(partition, stored)| {
             let truncation_epoch = truncation_epoch(image, partition);
             (truncation_epoch > stored.truncation_epoch).then(|| {
                 let (offset, leader_epoch) = stored.position(partition, image);
@@ -65,20 +67,20 @@ impl Group {
 
     /// Stores the corrected offsets together with the removal, so that later members are not removed again.
     fn apply_truncations(&mut self, step: &mut Step<'_>) {
-        self.checked_version = step.cluster_version;
+        self.header_mut().checked_version = step.cluster_version;
         let outdated = self.outdated_offsets(step);
         if self.reads_any(&outdated) {
-            let generation = self.generation.saturating_add(1);
+            let generation = self.header().generation.saturating_add(1);
             step.records.extend(self.fenced_record(generation, step));
             self.fence(generation, step);
         }
         let mut size = 0;
         for (partition, committed) in outdated {
             // A plain commit would discard the offset of an open transaction.
-            if step.offsets.pending.contains(&self.id, &partition) {
+            if step.offsets.pending.contains(self.id(), &partition) {
                 continue;
             }
-            let group = Arc::clone(&self.id);
+            let group = Arc::clone(self.id());
             let record = GroupRecord::Offset { group, partition, committed: Some(committed) };
             size += GroupRecord::sizes(std::slice::from_ref(&record));
             if size > step.config.max_batch_bytes / 2 {

@@ -277,7 +277,12 @@ impl World {
 
     fn restart(&mut self) {
         let replayed = self.replayed();
-        let open = std::mem::replace(&mut self.groups, replayed).close();
+        // Every open request must be parked, and so get its reply when the old coordinator's timers expire.
+        let (mut old, mut open) = (std::mem::replace(&mut self.groups, replayed), Vec::new());
+        while let Some(tick) = old.next_deadline() {
+            let replies = old.tick(Now { wall_ms: 0, tick }).replies;
+            open.extend(replies.into_iter().map(|(token, _)| token));
+        }
         assert_eq!(open.iter().copied().collect::<BTreeSet<_>>().len(), open.len());
         for token in open {
             self.open.remove(&token).expect("only open tokens are parked");

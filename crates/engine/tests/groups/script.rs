@@ -66,7 +66,9 @@ struct Run {
     behind: usize,
     now: Now,
     clients: BTreeMap<String, Client>,
+    /// The client and the verb of each request that has no reply yet.
     tokens: BTreeMap<Token, (String, &'static str)>,
+    next_token: u64,
     names: Vec<(Arc<str>, String)>,
     fresh: u128,
     out: String,
@@ -140,7 +142,7 @@ impl Run {
             behind: 0,
             now: Now { wall_ms: 0, tick: Duration::ZERO },
             clients: BTreeMap::new(),
-            tokens: BTreeMap::new(),
+            tokens: BTreeMap::new(), next_token: 0,
             names: Vec::new(),
             fresh: 0,
             out: String::new(),
@@ -233,7 +235,8 @@ impl Run {
     }
 
     fn send(&mut self, client: &str, verb: &'static str, request: Request) {
-        let token = Token(self.tokens.len() as u64);
+        let token = Token(self.next_token);
+self.next_token += 1;
         self.tokens.insert(token, (client.to_owned(), verb));
         let effects = self.groups.step(token, request, self.now);
         self.show(effects);
@@ -451,8 +454,9 @@ impl Run {
     }
 
     fn restart(&mut self) {
-        let before = std::mem::replace(&mut self.groups, Groups::new(self.config.clone()));
-        let open: Vec<_> = before.close().iter().map(|t| self.tokens[t].clone()).collect();
+self.groups = Groups::new(self.config.clone());
+let mut open: Vec<_> = std::mem::take(&mut self.tokens).into_values().collect();
+open.sort();
         for (client, verb) in open {
             self.say(&format!("{client} {verb}: NOT_COORDINATOR"));
         }
@@ -481,7 +485,7 @@ impl Run {
             self.log.push(record);
         }
         for (token, reply) in effects.replies {
-            let (client, verb) = self.tokens[&token].clone();
+            let (client, verb) = self.tokens.remove(&token).expect("a request gets one reply");
             if let Reply::Join(reply) = &reply
                 && let Some(client) = self.clients.get_mut(&client)
             {

@@ -13,12 +13,12 @@ use wire::embedded::consumer_protocol_assignment::TopicPartition;
 use wire::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use wire::{Message, Reader, Str};
 
-use super::Incremental;
+use super::IncrementalGroup;
 use super::consumer::{Consumer, Partition, normalized};
 use super::membership::{Member, Membership, Protocol};
 use super::records::grouped;
+use crate::group::protocol::Step;
 use crate::group::records::{duration, versioned};
-use crate::group::state::{Group, Step};
 use crate::group::{GroupError, JoinReply, JoinRequest, MemberRef, SyncReply, SyncRequest};
 use crate::metadata::Image;
 
@@ -171,17 +171,17 @@ impl Membership<Consumer> {
     }
 }
 
-impl Group {
-    /// JoinGroup for a consumer or streams group that has members.
+impl IncrementalGroup<Consumer> {
+    /// JoinGroup for a consumer group that has members.
     pub(in crate::group) fn join_incremental(
         &mut self,
         request: &JoinRequest,
         step: &Step<'_>,
     ) -> Result<JoinReply, GroupError> {
-        let group = match &mut self.incremental {
-            Some(Incremental::Consumer(it)) if &*request.protocol_type == PROTOCOL_TYPE => it,
-            _ => return Err(GroupError::InconsistentGroupProtocol),
-        };
+        if &*request.protocol_type != PROTOCOL_TYPE {
+            return Err(GroupError::InconsistentGroupProtocol);
+        }
+        let group = &mut self.membership;
         let is_new = request.member_id.is_empty();
         let policy = step.cluster.settings().groups.migration_policy;
         // Existing members can still rejoin, and a static one can restart (KAFKA-20640).
@@ -191,33 +191,32 @@ impl Group {
         }
         let id = if is_new { request.new_member_id() } else { Arc::clone(&request.member_id) };
         if is_new && request.require_member_id && request.instance_id.is_none() {
-            if self.pending.len() >= step.config.max_pending_members {
+            if self.header.pending.len() >= step.config.max_pending_members {
                 return Err(GroupError::GroupMaxSizeReached);
             }
             if request.room_bytes < super::membership::MEMBER_BYTES + id.len() {
                 return Err(GroupError::CoordinatorNotAvailable);
             }
-            self.promise(&id, step.now.after(duration(request.session_timeout_ms)));
+            self.header.add_pending(&id, step.now.after(duration(request.session_timeout_ms)));
             return Ok(JoinReply::refused(GroupError::MemberIdRequired, id));
         }
-        if !is_new && (request.instance_id.is_some() || !self.pending.contains_key(&id)) {
+        if !is_new && (request.instance_id.is_some() || !self.header.pending.contains_key(&id)) {
             group.identify(&id, request.instance_id.as_deref())?;
         }
         let reply = group.classic_join(&id, request, step);
-        self.withdraw(&id);
+        self.header.remove_pending(&id);
         reply
     }
 }
 
-impl Incremental {
+impl Membership<Consumer> {
     pub(in crate::group) fn classic_sync(
         &mut self,
         request: &SyncRequest,
         step: &Step<'_>,
     ) -> Result<SyncReply, GroupError> {
-        let Self::Consumer(group) = self else { return Err(GroupError::UnknownMemberId) };
-        let member = group.classic_member(&request.member)?;
-        if member.current.epoch < group.assignment_epoch && member.current.revoking.is_empty() {
+        let member = self.classic_member(&request.member)?;
+        if member.current.epoch < self.assignment_epoch && member.current.revoking.is_empty() {
             return Err(GroupError::RebalanceInProgress);
         }
         let mut names = protocols(&member.metadata).iter().map(|it| &*it.name);
@@ -231,8 +230,8 @@ impl Incremental {
             protocol_name: name.map(Arc::from),
             assignment: encode_assignment(member, step.cluster.image()),
         };
-        let settings = step.cluster.group_settings(&group.id);
-        group.renew(&request.member.member_id, false, &settings, step.now);
+        let settings = step.cluster.group_settings(&self.id);
+        self.renew(&request.member.member_id, false, &settings, step.now);
         Ok(reply)
     }
 
@@ -242,18 +241,17 @@ impl Incremental {
         sender: &MemberRef,
         step: &Step<'_>,
     ) -> Result<(), GroupError> {
-        let Self::Consumer(group) = self else { return Err(GroupError::UnknownMemberId) };
-        let member = group.classic_member(sender)?;
+        let member = self.classic_member(sender)?;
         let can_acquire =
-            || member.target.iter().all(|it| Consumer::is_available(group, member, it));
-        let must_rejoin = member.current.epoch < group.epoch
+            || member.target.iter().all(|it| Consumer::is_available(self, member, it));
+        let must_rejoin = member.current.epoch < self.epoch
             || !member.current.revoking.is_empty()
             || (!member.has_target() && can_acquire())
             // Without other members, only a join runs the assignor.
-            || (group.has_only_classic_members() && group.has_outdated_targets(step));
+            || (self.has_only_classic_members() && self.has_outdated_targets(step));
 
-        let settings = step.cluster.group_settings(&group.id);
-        group.renew(&sender.member_id, must_rejoin, &settings, step.now);
+        let settings = step.cluster.group_settings(&self.id);
+        self.renew(&sender.member_id, must_rejoin, &settings, step.now);
         if must_rejoin { Err(GroupError::RebalanceInProgress) } else { Ok(()) }
     }
 }

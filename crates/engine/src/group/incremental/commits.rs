@@ -1,12 +1,12 @@
 //! Fences offset commits and fetches by member epoch.
 
-use super::Incremental;
 use super::membership::Membership;
 use super::records::Stored;
+use crate::group::protocol::Group;
 use crate::group::{CommitRequest, GroupError, Groups};
 
 impl<P: Stored> Membership<P> {
-    fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
+    pub(in crate::group) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
         let epoch = request.member.generation;
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
@@ -30,12 +30,6 @@ impl<P: Stored> Membership<P> {
     }
 }
 
-impl Incremental {
-    pub(in crate::group) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
-        either!(self, it => it.check_commit(request))
-    }
-}
-
 impl Groups {
     /// Checks the member that an OffsetFetch names. A request without an epoch is always allowed.
     pub fn check_offset_fetch(
@@ -44,9 +38,15 @@ impl Groups {
         member_id: &str,
         epoch: i32,
     ) -> Result<(), GroupError> {
-        let group = self.groups.get(group).and_then(|it| it.incremental.as_ref());
-        let Some(group) = group.filter(|_| epoch >= 0) else { return Ok(()) };
-        let current = either!(group, it => it.identify(member_id, None)?.current.epoch);
+        let current = match self.groups.get(group).filter(|_| epoch >= 0) {
+            Some(Group::Consumer(group)) => {
+                group.membership.identify(member_id, None)?.current.epoch
+            }
+            Some(Group::Streams(group)) => {
+                group.membership.identify(member_id, None)?.current.epoch
+            }
+            Some(Group::Classic(_) | Group::Share(_)) | None => return Ok(()),
+        };
         if epoch == current { Ok(()) } else { Err(GroupError::StaleMemberEpoch) }
     }
 }

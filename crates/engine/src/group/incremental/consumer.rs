@@ -16,7 +16,7 @@ use super::reconcile::{Sender, waiting_interval_ms};
 use super::records::grouped;
 use super::{Caller, HeartbeatError};
 use crate::TopicId;
-use crate::group::state::Step;
+use crate::group::protocol::Step;
 use crate::group::{GroupError, OffsetToCommit};
 use crate::metadata::Image;
 

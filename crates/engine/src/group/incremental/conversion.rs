@@ -14,9 +14,10 @@ use super::classic_members::{
 };
 use super::consumer::Consumer;
 use super::membership::{Capacity, Current, Membership};
-use super::{HeartbeatError, Incremental};
+use super::{HeartbeatError, IncrementalGroup};
+use crate::group::classic::ClassicGroup;
+use crate::group::protocol::{Group, GroupProtocol, Step};
 use crate::group::records::{GroupRecord, GroupSnapshot, MemberSnapshot, duration, millis};
-use crate::group::state::{Group, Step};
 use crate::group::{GroupError, GroupState, GroupType, JoinReply};
 
 fn not_convertible(cause: &str) -> HeartbeatError {
@@ -25,35 +26,85 @@ fn not_convertible(cause: &str) -> HeartbeatError {
 }
 
 impl Group {
-    /// Drops all members, and keeps the generation and the reset journal.
-    pub(super) fn replace_membership(&mut self, incremental: Option<Incremental>) {
-        let old = std::mem::replace(self, Self::new(Arc::clone(&self.id)));
-        (self.resets, self.generation, self.incremental) =
-            (old.resets, old.generation, incremental);
-        let is_streams = self.kind() == GroupType::Streams;
-        self.protocol_type = Some(if is_streams { "streams" } else { PROTOCOL_TYPE }.into());
-    }
-
     /// Makes this a consumer or streams group. Changes nothing on an error.
     pub(super) fn convert_to(
         &mut self,
         kind: GroupType,
         step: &mut Step<'_>,
     ) -> Result<(), HeartbeatError> {
-        let converted = match (self.kind(), kind) {
-            (from, to) if from == to => return Ok(()),
-            _ if self.member_count() == 0 => Incremental::new(kind, &self.id, self.generation),
-            (GroupType::Classic, GroupType::Consumer) => {
-                Incremental::Consumer(Box::new(self.upgraded(step)?))
-            }
-            (from, _) => {
+        let members = match &*self {
+            group if group.kind() == kind => return Ok(()),
+            group if group.member_count() == 0 => None,
+            Self::Classic(group) if kind == GroupType::Consumer => Some(group.upgraded(step)?),
+            group => {
                 let message = format!(
                     "the id belongs to a {} group; hint: stop all of its members first",
-                    from.name()
+                    group.kind().name()
                 );
                 return Err(GroupError::GroupIdNotFound.because(message));
             }
         };
+        if let Self::Classic(group) = self {
+            group.fail_parked_requests(step);
+            step.records
+                .push(GroupRecord::Encoded(GroupRecord::group_tombstone(self.id()).encode()));
+        }
+        step.records.extend(self.tombstones());
+        let header = self.header_mut().take_durable();
+        *self = match members {
+            Some(membership) => Self::Consumer(Box::new(IncrementalGroup { header, membership })),
+            None => Self::new(kind, header),
+        };
+        Ok(())
+    }
+
+    /// Makes an empty consumer or streams group a classic one, for a JoinGroup.
+    pub(in crate::group) fn convert_empty_to_classic(&mut self, step: &mut Step<'_>) {
+        let empty_since_ms = match self {
+            Self::Consumer(group) => group.empty_since_ms(),
+            Self::Streams(group) => group.empty_since_ms(),
+            Self::Classic(_) | Self::Share(_) => None,
+        };
+        if empty_since_ms.is_none() {
+            return;
+        }
+        step.records.extend(self.tombstones());
+        let mut classic = ClassicGroup::new(std::mem::take(self.header_mut()));
+        (classic.protocol_type, classic.state_since_ms) =
+            (Some(self.protocol_type()), empty_since_ms);
+        classic.refresh_subscriptions();
+        step.records.push(GroupRecord::of_group(&classic));
+        *self = Self::Classic(Box::new(classic));
+    }
+
+    /// Converts a consumer group whose members are all classic. It waits until they have reconciled, so that they share
+    /// a generation and the stored assignment is complete.
+    pub(in crate::group) fn downgrade_if_due(&mut self, step: &mut Step<'_>) {
+        let Self::Consumer(consumer) = self else { return };
+        let group = &consumer.membership;
+        let is_due = step.cluster.settings().groups.migration_policy.downgrade
+            && group.has_only_classic_members()
+            && !group.is_restored
+            && group.members.len() <= step.config.max_size
+            && group.state() == GroupState::Stable
+            && group.members.values().all(|it| it.rebalance_deadline.is_none());
+        let Some(snapshot) = is_due.then(|| group.classic_snapshot(step)).flatten() else { return };
+        let record =
+            GroupRecord::Group { group: Arc::clone(&group.id), value: Some(snapshot.clone()) };
+        if record.fits(step.config) {
+            step.records.extend(consumer.tombstones().into_iter().chain([record]));
+            let mut classic = ClassicGroup::restore(consumer.header.take_durable(), snapshot);
+            classic.start_timers(step);
+            // The leader learns its role only from a join.
+            classic.prepare_rebalance(step);
+            *self = Self::Classic(Box::new(classic));
+        }
+    }
+}
+
+impl ClassicGroup {
+    /// Makes the members that wait for a JoinGroup or SyncGroup response join again.
+    fn fail_parked_requests(&mut self, step: &mut Step<'_>) {
         let retry = GroupError::RebalanceInProgress;
         for (id, is_new) in
             self.members.iter().map(|(id, it)| (Arc::clone(id), it.is_new)).collect::<Vec<_>>()
@@ -67,14 +118,6 @@ impl Group {
         if self.state == GroupState::CompletingRebalance {
             self.refuse_syncs(retry, step);
         }
-        match &self.incremental {
-            Some(old) => step.records.extend(old.tombstones()),
-            None => step
-                .records
-                .push(GroupRecord::Encoded(GroupRecord::group_tombstone(&self.id).encode())),
-        }
-        self.replace_membership(Some(converted));
-        Ok(())
     }
 
     /// The classic members as a consumer group. Those that never completed a join own nothing and are left out.
@@ -91,7 +134,7 @@ impl Group {
             record_bytes: step.config.max_batch_bytes,
             available_bytes: usize::MAX,
         };
-        let mut group = Membership::new(&self.id, self.generation);
+        let mut group = Membership::new(&self.header.id, self.header.generation);
         for (id, member) in self.members.iter().filter(|(_, it)| !it.is_new) {
             let malformed = || not_convertible("a subscription or assignment is malformed");
             let (metadata, owned) =
@@ -118,50 +161,20 @@ impl Group {
                 .flat_map(|it| partitions(image, &it.topic, &it.partitions))
                 .collect();
             let current = Current {
-                epoch: self.generation,
-                previous_epoch: self.generation,
-                assigned: assigned.iter().map(|it| (*it, self.generation)).collect(),
+                epoch: self.header.generation,
+                previous_epoch: self.header.generation,
+                assigned: assigned.iter().map(|it| (*it, self.header.generation)).collect(),
                 // A cooperative member keeps what it owned at its last join until it joins again.
-                revoking: owned.difference(&assigned).map(|it| (*it, self.generation)).collect(),
+                revoking: owned
+                    .difference(&assigned)
+                    .map(|it| (*it, self.header.generation))
+                    .collect(),
             };
             group.set_current(id, current);
             group.store_current(id);
         }
         group.start_timers(step);
         Ok(group)
-    }
-
-    /// Makes an empty consumer or streams group a classic one, for a JoinGroup.
-    pub(in crate::group) fn convert_empty_to_classic(&mut self, step: &mut Step<'_>) {
-        let Some(old) = self.incremental.take_if(|it| it.empty_since_ms().is_some()) else {
-            return;
-        };
-        self.state_since_ms = old.empty_since_ms();
-        self.refresh_subscriptions();
-        step.records.extend(old.tombstones());
-        step.records.push(GroupRecord::of_group(self));
-    }
-
-    /// Converts a consumer group whose members are all classic. It waits until they have reconciled, so that they share
-    /// a generation and the stored assignment is complete.
-    pub(in crate::group) fn downgrade_if_due(&mut self, step: &mut Step<'_>) {
-        let Some(old @ Incremental::Consumer(group)) = &self.incremental else { return };
-        let is_due = step.cluster.settings().groups.migration_policy.downgrade
-            && group.has_only_classic_members()
-            && !group.is_restored
-            && group.members.len() <= step.config.max_size
-            && group.state() == GroupState::Stable
-            && group.members.values().all(|it| it.rebalance_deadline.is_none());
-        let Some(snapshot) = is_due.then(|| group.classic_snapshot(step)).flatten() else { return };
-        let record =
-            GroupRecord::Group { group: Arc::clone(&self.id), value: Some(snapshot.clone()) };
-        if record.fits(step.config) {
-            step.records.extend(old.tombstones().into_iter().chain([record]));
-            self.restore(snapshot);
-            self.start_timers(step);
-            // The leader learns its role only from a join.
-            self.prepare_rebalance(step);
-        }
     }
 }
 

@@ -7,20 +7,19 @@ use wire::consumer_group_describe::response as consumer;
 use wire::consumer_offsets::streams_group_topology::value::TopicInfo;
 use wire::streams_group_describe::response as streams;
 
-use super::Incremental;
 use super::consumer::Partition;
 use super::records::grouped;
 use super::streams::{Role, Task, by_subtopology};
 use super::topology::Topology;
 use crate::group::Groups;
+use crate::group::protocol::Group;
 use crate::metadata::Image;
 
 impl Groups {
     /// `None` unless the id names a consumer group.
     pub fn describe_consumer_group(&self, id: &str) -> Option<consumer::DescribedGroup> {
-        let Some(Incremental::Consumer(group)) = &self.groups.get(id)?.incremental else {
-            return None;
-        };
+        let Group::Consumer(group) = self.groups.get(id)? else { return None };
+        let group = &group.membership;
         let image = self.cluster.image();
         let members = group.members.iter().map(|(id, member)| {
             let metadata = member.metadata.clone();
@@ -54,9 +53,8 @@ impl Groups {
 
     /// `None` unless the id names a streams group.
     pub fn describe_streams_group(&self, id: &str) -> Option<streams::DescribedGroup> {
-        let Some(Incremental::Streams(group)) = &self.groups.get(id)?.incremental else {
-            return None;
-        };
+        let Group::Streams(group) = self.groups.get(id)? else { return None };
+        let group = &group.membership;
         let members = group.members.iter().map(|(id, member)| {
             let metadata = member.metadata.clone();
             streams::Member {

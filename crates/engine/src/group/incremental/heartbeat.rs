@@ -9,13 +9,14 @@ use wire::{
     StreamsGroupHeartbeatRequest,
 };
 
+use super::StreamsReply;
 use super::assignor::Assignor;
 use super::membership::{JOIN_EPOCH, MEMBER_BYTES, STATIC_LEAVE_EPOCH};
 use super::pattern::Pattern;
 use super::topology::Topology;
-use super::{Incremental, StreamsReply};
 use crate::Now;
-use crate::group::state::Step;
+use crate::group::protocol::Group;
+use crate::group::protocol::Step;
 use crate::group::{Gathered, GroupError, GroupType, Groups};
 use crate::metadata::{GROUP_VERSION, STREAMS_VERSION};
 
@@ -154,8 +155,8 @@ impl Groups {
             return (Err(error), Gathered::default());
         }
         self.with_incremental(&header, now, |group, step| match group {
-            Incremental::Consumer(group) => group.heartbeat(request, caller, step),
-            Incremental::Streams(_) => unreachable!("the group was converted"),
+            Group::Consumer(group) => group.membership.heartbeat(request, caller, step),
+            _ => unreachable!("the group was converted"),
         })
     }
 
@@ -196,8 +197,10 @@ impl Groups {
         match topology {
             Err(error) => (Err(error), Gathered::default()),
             Ok(topology) => self.with_incremental(&header, now, |group, step| match group {
-                Incremental::Streams(group) => group.heartbeat(request, topology, caller, step),
-                Incremental::Consumer(_) => unreachable!("the group was converted"),
+                Group::Streams(group) => {
+                    group.membership.heartbeat(request, topology, caller, step)
+                }
+                _ => unreachable!("the group was converted"),
             }),
         }
     }
@@ -258,13 +261,13 @@ impl Groups {
         &mut self,
         header: &Header<'_>,
         now: Now,
-        act: impl FnOnce(&mut Incremental, &Step<'_>) -> Result<T, HeartbeatError>,
+        act: impl FnOnce(&mut Group, &Step<'_>) -> Result<T, HeartbeatError>,
     ) -> Outcome<T> {
         let id = Arc::from(header.group_id);
         self.group_mut(&id);
         self.with(&id, now, |group, step| {
             group.convert_to(header.kind, step)?;
-            act(group.incremental.as_mut().expect("the group was converted"), step)
+            act(group, step)
         })
     }
 }

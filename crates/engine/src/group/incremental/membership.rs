@@ -11,8 +11,8 @@ use wire::Message;
 use super::HeartbeatError;
 use super::records::Stored;
 use crate::Now;
+use crate::group::protocol::Step;
 use crate::group::records::duration;
-use crate::group::state::Step;
 use crate::group::{EncodedRecord, GroupError, GroupState, OffsetToCommit};
 
 /// The epoch of a member that joins.

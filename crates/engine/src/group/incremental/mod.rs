@@ -4,18 +4,7 @@
 //! members or topics change ─► group epoch + 1 ─► target assignment ─► each member: revoke, then acquire
 //! ```
 //!
-//! Both protocols share [`Membership`]. It lives inside a [`Group`], whose classic state stays empty meanwhile, so
-//! offsets and reset journals survive a change of protocol. See ADR 0022.
-
-/// Evaluates an expression for either variant of [`Incremental`].
-macro_rules! either {
-    ($group:expr, $it:ident => $body:expr) => {
-        match $group {
-            Incremental::Consumer($it) => $body,
-            Incremental::Streams($it) => $body,
-        }
-    };
-}
+//! Both protocols share [`Membership`]. See ADR 0022.
 
 mod assignor;
 mod classic_members;
@@ -38,115 +27,184 @@ use std::time::Duration;
 pub use self::heartbeat::{Caller, HeartbeatError, Principal};
 pub use self::streams::StreamsReply;
 
-use self::consumer::Consumer;
-use self::membership::{Membership, Protocol};
-use self::streams::Streams;
+pub(super) use self::consumer::Consumer;
+pub(super) use self::streams::Streams;
+
+use self::membership::{Member, Membership};
+use self::records::Stored;
+use super::header::GroupHeader;
+use super::protocol::{GroupProtocol, Step};
 use super::records::GroupRecord;
-use super::state::{Group, Step};
-use super::{GroupError, GroupState, GroupType, LeavingMember};
+use super::{
+    CommitRequest, GroupError, GroupState, GroupType, HeartbeatRequest, LeaveReply, LeaveRequest,
+    LeavingMember,
+};
 use crate::Now;
 
-/// The membership of a group that does not use the classic protocol.
-#[derive(Debug)]
-pub(super) enum Incremental {
-    Consumer(Box<Membership<Consumer>>),
-    Streams(Box<Membership<Streams>>),
+/// What distinguishes consumer groups from streams groups outside of their own heartbeats.
+pub(super) trait IncrementalType: Stored {
+    const KIND: GroupType;
+    const PROTOCOL_TYPE: &str;
+
+    /// Handles a Heartbeat of the classic protocol.
+    fn classic_heartbeat(
+        _group: &mut Membership<Self>,
+        _request: &HeartbeatRequest,
+        _step: &Step<'_>,
+    ) -> Result<(), GroupError> {
+        Err(GroupError::UnknownMemberId)
+    }
 }
 
-impl Incremental {
-    fn new(kind: GroupType, id: &Arc<str>, epoch: i32) -> Self {
-        match kind {
-            GroupType::Streams => Self::Streams(Box::new(Membership::new(id, epoch))),
-            _ => Self::Consumer(Box::new(Membership::new(id, epoch))),
+impl IncrementalType for Consumer {
+    const KIND: GroupType = GroupType::Consumer;
+    const PROTOCOL_TYPE: &str = classic_members::PROTOCOL_TYPE;
+
+    fn classic_heartbeat(
+        group: &mut Membership<Self>,
+        request: &HeartbeatRequest,
+        step: &Step<'_>,
+    ) -> Result<(), GroupError> {
+        group.classic_heartbeat(&request.member, step)
+    }
+}
+
+impl IncrementalType for Streams {
+    const KIND: GroupType = GroupType::Streams;
+    const PROTOCOL_TYPE: &str = "streams";
+}
+
+/// A consumer or streams group.
+#[derive(Debug)]
+pub(super) struct IncrementalGroup<P: IncrementalType> {
+    header: GroupHeader,
+    pub(super) membership: Membership<P>,
+}
+
+impl<P: IncrementalType> IncrementalGroup<P> {
+    pub(super) fn new(header: GroupHeader) -> Box<Self> {
+        Box::new(Self { membership: Membership::new(&header.id, header.generation), header })
+    }
+
+    /// Handles a LeaveGroup, from a classic member or an administrator.
+    pub(super) fn leave(&mut self, request: &LeaveRequest, now: Now) -> LeaveReply {
+        let members = request
+            .members
+            .iter()
+            .map(|member| (member.clone(), self.remove_leaving(member, now).err()));
+        LeaveReply { error: None, members: members.collect() }
+    }
+
+    fn remove_leaving(&mut self, leaving: &LeavingMember, now: Now) -> Result<(), GroupError> {
+        if self.header.remove_pending(&leaving.member_id) {
+            return Ok(());
         }
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        either!(self, it => it.bytes())
-    }
-
-    pub(super) fn reads(&self, topic: &str) -> bool {
-        either!(self, it => Protocol::reads(&**it, topic))
-    }
-
-    /// The wall clock at which the last member left, if the group is empty.
-    pub(super) fn empty_since_ms(&self) -> Option<i64> {
-        either!(self, it => it.members.is_empty().then_some(it.emptied_at_ms))
-    }
-
-    pub(super) fn tombstones(&self) -> Vec<GroupRecord> {
-        either!(self, it => it.tombstones()).into_iter().map(GroupRecord::Encoded).collect()
-    }
-
-    pub(super) fn start_timers(&mut self, step: &Step<'_>) {
-        either!(self, it => it.start_timers(step));
-    }
-
-    pub(super) fn earliest_deadline(&self) -> Option<Duration> {
-        either!(self, it => it.members.values().map(membership::Member::deadline).min())
-    }
-
-    pub(super) fn extend_deadlines(&mut self, pause: Duration) {
-        either!(self, it => for member in it.members.values_mut() {
-            for at in member.rebalance_deadline.iter_mut().chain([&mut member.session_deadline]) {
-                *at = at.saturating_add(pause);
-            }
-        });
-    }
-
-    pub(super) fn expire_members(&mut self, now: Now) {
-        either!(self, it => it.remove_members(now, |member| member.deadline() <= now.tick));
-    }
-
-    /// Removes all members for an offset reset, and moves to `epoch`.
-    pub(super) fn fence(&mut self, epoch: i32, now: Now) {
-        either!(self, it => {
-            it.remove_members(now, |_| true);
-            (it.epoch, it.assignment_epoch) = (epoch, epoch);
-        });
-    }
-
-    /// LeaveGroup, from a classic member or an administrator.
-    pub(super) fn leave(&mut self, leaving: &LeavingMember, now: Now) -> Result<(), GroupError> {
-        let instance_id = leaving.instance_id.as_deref();
-        either!(self, it => {
-            let holder = it.static_member(instance_id).filter(|_| leaving.member_id.is_empty());
-            let id = holder.unwrap_or_else(|| Arc::clone(&leaving.member_id));
-            it.identify(&id, instance_id)?;
-            it.remove_member(&id, now);
-        });
+        let (group, instance_id) = (&mut self.membership, leaving.instance_id.as_deref());
+        let holder = group.static_member(instance_id).filter(|_| leaving.member_id.is_empty());
+        let id = holder.unwrap_or_else(|| Arc::clone(&leaving.member_id));
+        group.identify(&id, instance_id)?;
+        group.remove_member(&id, now);
         Ok(())
     }
+
+    /// The wall-clock time at which the last member left, if the group is empty.
+    fn empty_since_ms(&self) -> Option<i64> {
+        self.membership.members.is_empty().then_some(self.membership.emptied_at_ms)
+    }
+
+    fn update_wake(&mut self) {
+        let members = self.membership.members.values().map(Member::deadline);
+        self.header.wake = members.chain(self.header.pending.values().copied()).min();
+    }
 }
 
-impl Group {
-    pub(super) fn kind(&self) -> GroupType {
-        match self.incremental {
-            None => GroupType::Classic,
-            Some(Incremental::Consumer(_)) => GroupType::Consumer,
-            Some(Incremental::Streams(_)) => GroupType::Streams,
+impl<P: IncrementalType> GroupProtocol for IncrementalGroup<P> {
+    fn header(&self) -> &GroupHeader {
+        &self.header
+    }
+
+    fn header_mut(&mut self) -> &mut GroupHeader {
+        &mut self.header
+    }
+
+    fn kind(&self) -> GroupType {
+        P::KIND
+    }
+
+    fn protocol_type(&self) -> Arc<str> {
+        P::PROTOCOL_TYPE.into()
+    }
+
+    fn current_state(&self) -> GroupState {
+        self.membership.state()
+    }
+
+    fn member_count(&self) -> usize {
+        self.membership.members.len()
+    }
+
+    fn member_bytes(&self) -> usize {
+        self.membership.bytes() + self.header.pending_bytes()
+    }
+
+    fn start_timers(&mut self, step: &mut Step<'_>) {
+        self.membership.start_timers(step);
+    }
+
+    fn extend_timers(&mut self, pause: Duration, _: &Step<'_>) {
+        let members = self.membership.members.values_mut().flat_map(|member| {
+            member.rebalance_deadline.iter_mut().chain([&mut member.session_deadline])
+        });
+        for deadline in members.chain(self.header.pending.values_mut()) {
+            *deadline = deadline.saturating_add(pause);
+        }
+        self.update_wake();
+    }
+
+    fn run_timers(&mut self, step: &mut Step<'_>) {
+        let now = step.now;
+        self.membership.remove_members(now, |member| member.deadline() <= now.tick);
+        let expired = self.header.pending.iter().filter(|(_, deadline)| **deadline <= now.tick);
+        for id in expired.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
+            self.header.remove_pending(&id);
+        }
+        self.update_wake();
+    }
+
+    fn flush(&mut self, step: &mut Step<'_>) {
+        step.records.extend(self.membership.take_records().into_iter().map(GroupRecord::Encoded));
+        self.header.generation = self.membership.epoch;
+        if let Some(at) = self.membership.wake.take() {
+            self.header.arm(at);
         }
     }
 
-    /// The state under whichever protocol the group uses.
-    pub(super) fn current_state(&self) -> GroupState {
-        self.incremental.as_ref().map_or(self.state, |group| either!(group, it => it.state()))
+    fn classic_heartbeat(
+        &mut self,
+        request: &HeartbeatRequest,
+        step: &Step<'_>,
+    ) -> Result<(), GroupError> {
+        P::classic_heartbeat(&mut self.membership, request, step)
     }
 
-    pub(super) fn member_count(&self) -> usize {
-        let count = |group: &Incremental| either!(group, it => it.members.len());
-        self.incremental.as_ref().map_or(self.members.len(), count)
+    fn check_commit(&mut self, request: &CommitRequest, _: Now) -> Result<(), GroupError> {
+        self.membership.check_commit(request)
     }
 
-    /// Collects the records and timers of the preceding changes.
-    pub(super) fn flush_incremental(&mut self, step: &mut Step<'_>) {
-        let Some(group) = &mut self.incremental else { return };
-        let (records, epoch, wake) =
-            either!(group, it => (it.take_records(), it.epoch, it.wake.take()));
-        step.records.extend(records.into_iter().map(GroupRecord::Encoded));
-        self.generation = epoch;
-        if let Some(at) = wake {
-            self.arm(at);
-        }
+    fn reads(&self, topic: &str) -> bool {
+        P::reads(&self.membership, topic)
+    }
+
+    fn retention_start_ms(&self) -> Option<i64> {
+        Some(self.empty_since_ms().unwrap_or(i64::MIN))
+    }
+
+    fn remove_members(&mut self, generation: i32, step: &mut Step<'_>) {
+        self.membership.remove_members(step.now, |_| true);
+        (self.membership.epoch, self.membership.assignment_epoch) = (generation, generation);
+    }
+
+    fn tombstones(&self) -> Vec<GroupRecord> {
+        self.membership.tombstones().into_iter().map(GroupRecord::Encoded).collect()
     }
 }

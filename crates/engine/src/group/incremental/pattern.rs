@@ -10,7 +10,7 @@ use wire::acl::{Operation, ResourceType};
 
 use super::{HeartbeatError, Principal};
 use crate::group::GroupError;
-use crate::group::state::Step;
+use crate::group::protocol::Step;
 use crate::security::{Acls, Requester};
 
 const MAX_PATTERN_BYTES: usize = 4096;

@@ -13,11 +13,11 @@ use wire::consumer_offsets::{
 };
 use wire::{Message, Reader, Writer};
 
-use super::Incremental;
 use super::consumer::{Consumer, Partition};
 use super::membership::{Assigned, Current, Membership, Protocol};
 use super::streams::{Role, Streams, Task};
 use super::topology::Topology;
+use crate::group::protocol::Group;
 use crate::group::records::versioned;
 use crate::group::{EncodedRecord, GroupType, Groups, RecordError};
 
@@ -200,14 +200,18 @@ impl Groups {
         }
         let group = self.group_mut(&id);
         let before = group.member_bytes();
-        if group.kind() != protocol {
-            group.replace_membership(Some(Incremental::new(protocol, &id, 0)));
+        if group.kind() != protocol && group.as_share().is_none() {
+            let mut header = group.header_mut().take_durable();
+            header.generation = 0;
+            *group = Group::new(protocol, header);
         }
-        let replayed = match (group.incremental.as_mut().expect("it was just set"), value) {
-            (Incremental::Streams(it), Some(value)) if kind == TOPOLOGY_KEY => decode(value)
+        let replayed = match (&mut *group, value) {
+            (Group::Streams(it), Some(value)) if kind == TOPOLOGY_KEY => decode(value)
                 .and_then(|value| Topology::new(value).map_err(RecordError))
-                .map(|topology| it.protocol.topology = topology),
-            (group, _) => either!(group, it => it.replay(kind, key, value)),
+                .map(|topology| it.membership.protocol.topology = topology),
+            (Group::Streams(it), _) => it.membership.replay(kind, key, value),
+            (Group::Consumer(it), _) => it.membership.replay(kind, key, value),
+            (Group::Classic(_) | Group::Share(_), _) => Ok(()),
         };
         let after = group.member_bytes();
         self.member_bytes = self.member_bytes - before + after;

@@ -19,8 +19,8 @@ use super::records::grouped;
 use super::task_assignor::{Placement, Tasks};
 use super::topology::{Layout, StatusCode, Topology, inputs};
 use super::{Caller, HeartbeatError};
+use crate::group::protocol::Step;
 use crate::group::records::duration;
-use crate::group::state::Step;
 use crate::group::{GroupError, OffsetToCommit};
 
 /// Kafka's defaults for warm-up tasks, which the sticky assignor does not use.

@@ -18,76 +18,80 @@ use wire::ErrorCode;
 
 use self::records::ShareRecord;
 pub use self::state::ShareGroup;
+use super::header::GroupHeader;
+use super::protocol::{Group, GroupProtocol, Step};
 use super::records::GroupRecord;
 use super::{
     ClusterView, Effects, EncodedRecord, GroupConfig, GroupType, Groups, Listed, Progress,
     RecordError, Reply, Request, Token,
 };
+use super::{Gathered, GroupError, GroupState, ResetReply, ResetRequest};
+use crate::metadata::Image;
 use crate::share::{PartitionKey, ShareError, check_enabled, check_id};
 use crate::{Now, TopicId};
 
-/// The share groups of one coordinator.
-#[derive(Debug, Default)]
-pub(super) struct ShareGroups {
-    groups: BTreeMap<Arc<str>, ShareGroup>,
-    /// No session expires before this time.
-    pub(super) deadline: Option<Duration>,
-    pub(super) bytes: usize,
-    /// The pending dead letters that deletions have discarded, by group.
-    discarded: Vec<(Arc<str>, u64)>,
+/// The time for steps that do not read it: replays and tombstones.
+const TIMELESS: Now = Now { wall_ms: 0, tick: Duration::ZERO };
+
+impl GroupProtocol for ShareGroup {
+    fn header(&self) -> &GroupHeader {
+        &self.header
+    }
+
+    fn header_mut(&mut self) -> &mut GroupHeader {
+        &mut self.header
+    }
+
+    fn kind(&self) -> GroupType {
+        GroupType::Share
+    }
+
+    fn protocol_type(&self) -> Arc<str> {
+        "share".into()
+    }
+
+    fn current_state(&self) -> GroupState {
+        self.state()
+    }
+
+    fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    fn member_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn start_timers(&mut self, step: &mut Step<'_>) {
+        self.extend_timers(Duration::ZERO, step);
+    }
+
+    /// Gives every member a full session timeout.
+    fn extend_timers(&mut self, _: Duration, step: &Step<'_>) {
+        let expires_at =
+            members::session_end(&step.cluster.group_settings(&self.header.id), step.now);
+        self.members.values_mut().for_each(|member| member.expires_at = expires_at);
+        self.header.wake = self.deadline();
+    }
+
+    fn run_timers(&mut self, step: &mut Step<'_>) {
+        let id = Arc::clone(&self.header.id);
+        // Members whose removal does not fit into the batch stay due.
+        let _ = ShareStep::new(&id, self, step).expire_members();
+        self.header.wake = self.deadline();
+    }
 }
 
-impl ShareGroups {
-    /// Replays a record, and returns whether it belongs to a share group. Compaction may have removed any earlier one.
-    pub(super) fn replay(&mut self, record: &EncodedRecord) -> Result<bool, RecordError> {
-        let Some((id, record)) = ShareRecord::decode(record)? else { return Ok(false) };
-        self.with(&id, |group| group.apply(record));
-        Ok(true)
-    }
-
-    /// Gives every member a full session timeout, after a load or a pause.
-    pub(super) fn restart_sessions(&mut self, cluster: &dyn ClusterView, now: Now) {
-        for (id, group) in &mut self.groups {
-            let expires_at = members::session_end(&cluster.group_settings(id), now);
-            group.members.values_mut().for_each(|member| member.expires_at = expires_at);
-        }
-        self.update_deadline();
-    }
-
-    pub(super) fn list(&self) -> impl Iterator<Item = Listed> {
-        self.groups.iter().map(|(id, group)| Listed {
+impl ShareGroup {
+    pub(super) fn progress(&self, image: &Image) -> Progress {
+        Progress {
             kind: GroupType::Share,
-            group: Arc::clone(id),
-            protocol_type: "share".into(),
-            state: group.state(),
-        })
-    }
-
-    pub(super) fn progress(&self, cluster: &dyn ClusterView) -> impl Iterator<Item = Progress> {
-        self.groups.iter().map(|(id, group)| Progress {
-            kind: GroupType::Share,
-            group: Arc::clone(id),
-            state: group.state(),
-            members: group.members.len(),
-            committed_at_ms: group.partitions.values().map(|it| it.written_at_ms).max(),
-            positions: group.positions(cluster.image()).filter(|it| it.offset >= 0).collect(),
-        })
-    }
-
-    fn update_deadline(&mut self) {
-        self.deadline = self.groups.values().filter_map(ShareGroup::deadline).min();
-    }
-
-    /// Changes a group. It exists for as long as it has a record.
-    fn with<T>(&mut self, id: &Arc<str>, change: impl FnOnce(&mut ShareGroup) -> T) -> T {
-        let group = self.groups.entry(Arc::clone(id)).or_default();
-        self.bytes -= group.bytes;
-        let result = change(group);
-        self.bytes += group.bytes;
-        if !group.exists() {
-            self.groups.remove(id);
+            group: Arc::clone(&self.header.id),
+            state: self.state(),
+            members: self.members.len(),
+            committed_at_ms: self.partitions.values().map(|it| it.written_at_ms).max(),
+            positions: self.positions(image).filter(|it| it.offset >= 0).collect(),
         }
-        result
     }
 }
 
@@ -101,11 +105,16 @@ pub struct ShareStep<'a> {
     /// Whether the memory budget allows new members and partitions.
     pub may_grow: bool,
     records: &'a mut Vec<GroupRecord>,
-    deadline: &'a mut Option<Duration>,
-    discarded: &'a mut u64,
+    /// The pending dead letters that this step has deleted.
+    discarded: u64,
 }
 
-impl ShareStep<'_> {
+impl<'a> ShareStep<'a> {
+    fn new(id: &'a str, group: &'a mut ShareGroup, step: &'a mut Step<'_>) -> Self {
+        let Step { cluster, config, now, ref mut records, .. } = *step;
+        Self { id, group, cluster, config, now, may_grow: true, records, discarded: 0 }
+    }
+
     /// Logs and applies all records, or none if they do not fit into the batch.
     fn write(&mut self, records: Vec<ShareRecord>) -> Result<(), ShareError> {
         let added = records.iter().filter(|it| self.group.is_added_by(it)).count();
@@ -135,7 +144,7 @@ impl ShareStep<'_> {
         }
         for record in records {
             if let ShareRecord::Partition(key, None) = record {
-                *self.discarded += self.group.pending_dead_letters(key);
+                self.discarded += self.group.pending_dead_letters(key);
             }
             self.group.apply(record);
         }
@@ -150,12 +159,12 @@ impl ShareStep<'_> {
 impl Groups {
     /// Whether the id belongs to a share group, so that no other type may take it.
     pub(super) fn is_share_group(&self, id: &str) -> bool {
-        self.share.groups.contains_key(id)
+        self.groups.get(id).and_then(Group::as_share).is_some()
     }
 
     /// Finds a share group.
     pub fn share_group(&self, id: &str) -> Result<&ShareGroup, ShareError> {
-        self.share.groups.get(id).ok_or_else(|| self.not_a_share_group(id))
+        self.groups.get(id).and_then(Group::as_share).ok_or_else(|| self.not_a_share_group(id))
     }
 
     /// Runs an operation. Its result may be sent once `token` is answered.
@@ -167,7 +176,7 @@ impl Groups {
         operation: impl FnOnce(&mut ShareStep<'_>) -> Result<T, ShareError>,
     ) -> (Result<T, ShareError>, Effects) {
         let mut records = Vec::new();
-        let result = match self.groups.contains_key(id) {
+        let result = match self.groups.get(id).is_some_and(|group| group.as_share().is_none()) {
             true => Err(self.not_a_share_group(id)),
             false => self.with_share_group(id, now, &mut records, operation),
         };
@@ -176,7 +185,7 @@ impl Groups {
 
     /// The share partitions whose snapshot has records for a dead-letter topic.
     pub fn archiving_share_partitions(&self) -> Vec<(Arc<str>, PartitionKey)> {
-        let all = self.share.groups.iter().flat_map(|(id, group)| {
+        let all = self.share_groups().flat_map(|(id, group)| {
             let archiving = group.partitions.iter().filter(|(_, it)| it.snapshot.is_archiving());
             archiving.map(|(key, _)| (Arc::clone(id), *key))
         });
@@ -185,46 +194,40 @@ impl Groups {
 
     /// The pending dead letters that deletions have discarded since the last call, by group.
     pub fn take_discarded_dead_letters(&mut self) -> Vec<(Arc<str>, u64)> {
-        std::mem::take(&mut self.share.discarded)
+        std::mem::take(&mut self.discarded_dead_letters)
     }
 
-    /// Handles a deletion or a reset if it names a share group.
-    pub(super) fn administer_share_group(
+    /// Replays a record, and returns whether it belongs to a share group. Compaction may have removed any earlier one.
+    pub(super) fn replay_share_record(
         &mut self,
-        token: Token,
-        request: &Request,
-        now: Now,
-    ) -> Option<Effects> {
-        let mut records = Vec::new();
-        let reply = match request {
-            Request::DeleteGroup(id) if self.is_share_group(id) => {
-                self.with_share_group(id, now, &mut records, |step| {
-                    Reply::DeleteGroup(step.delete())
-                })
-            }
-            Request::Reset(reset) if self.is_share_group(&reset.group) => {
-                self.with_share_group(&reset.group, now, &mut records, |step| {
-                    Reply::Reset(step.reset(reset))
-                })
-            }
-            _ => return None,
-        };
-        Some(self.finish(records, vec![(token, reply)]))
+        encoded: &EncodedRecord,
+    ) -> Result<bool, RecordError> {
+        let Some((id, record)) = ShareRecord::decode(encoded)? else { return Ok(false) };
+        if encoded.value.is_some() || self.is_share_group(&id) {
+            self.with_share_group(&id, TIMELESS, &mut Vec::new(), |step| step.group.apply(record));
+        }
+        Ok(true)
     }
 
-    /// Removes members whose session has expired. Those that do not fit into the batch stay due.
-    pub(super) fn expire_share_members(&mut self, now: Now) -> Option<Effects> {
-        self.share.deadline.filter(|at| *at <= now.tick)?;
+    pub(super) fn delete_share_group(
+        &mut self,
+        id: &Arc<str>,
+        now: Now,
+    ) -> (Result<(), GroupError>, Gathered) {
         let mut records = Vec::new();
-        let is_due = |group: &ShareGroup| group.deadline().is_some_and(|at| at <= now.tick);
-        for id in self.share_groups_where(is_due) {
-            if self.with_share_group(&id, now, &mut records, |step| step.expire_members().is_err())
-            {
-                break;
-            }
-        }
-        self.share.update_deadline();
-        (!records.is_empty()).then(|| self.finish(records, Vec::new()))
+        let result = self.with_share_group(id, now, &mut records, |step| step.delete());
+        (result, (records, Vec::new()))
+    }
+
+    pub(super) fn reset_share_group(
+        &mut self,
+        request: &ResetRequest,
+        now: Now,
+    ) -> (Result<ResetReply, GroupError>, Gathered) {
+        let mut records = Vec::new();
+        let result =
+            self.with_share_group(&request.group, now, &mut records, |step| step.reset(request));
+        (result, (records, Vec::new()))
     }
 
     /// Removes one batch of state about deleted topics; `None` if there is no more.
@@ -234,13 +237,12 @@ impl Groups {
     ) -> Option<Effects> {
         let ids: Vec<_> = topics.iter().map(|(_, id)| *id).collect();
         let mut records = Vec::new();
-        // Tombstones contain no time.
-        let now = Now { wall_ms: 0, tick: Duration::ZERO };
-        for id in
-            self.share_groups_where(|group| ids.iter().any(|id| group.topics.contains_key(id)))
-        {
+        let affected = self
+            .share_groups()
+            .filter(|(_, group)| ids.iter().any(|id| group.topics.contains_key(id)));
+        for id in affected.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
             if self
-                .with_share_group(&id, now, &mut records, |step| step.remove_topics(&ids))
+                .with_share_group(&id, TIMELESS, &mut records, |step| step.remove_topics(&ids))
                 .is_err()
             {
                 break;
@@ -249,15 +251,11 @@ impl Groups {
         (!records.is_empty()).then(|| self.finish(records, Vec::new()))
     }
 
-    fn share_groups_where(&self, test: impl Fn(&ShareGroup) -> bool) -> Vec<Arc<str>> {
-        self.share
-            .groups
-            .iter()
-            .filter(|(_, group)| test(group))
-            .map(|(id, _)| Arc::clone(id))
-            .collect()
+    fn share_groups(&self) -> impl Iterator<Item = (&Arc<str>, &ShareGroup)> {
+        self.groups.iter().filter_map(|(id, group)| Some((id, group.as_share()?)))
     }
 
+    /// Changes a share group, which exists for as long as it has a record. `records` holds the batch so far.
     fn with_share_group<T>(
         &mut self,
         id: &Arc<str>,
@@ -265,24 +263,22 @@ impl Groups {
         records: &mut Vec<GroupRecord>,
         operation: impl FnOnce(&mut ShareStep<'_>) -> T,
     ) -> T {
-        let (cluster, config, mut deadline) = (&*self.cluster, &self.config, self.share.deadline);
-        let mut discarded = 0;
-        let result = self.share.with(id, |group| {
-            let deadline = &mut deadline;
-            operation(&mut ShareStep {
-                discarded: &mut discarded,
-                id,
-                group,
-                cluster,
-                config,
-                now,
-                may_grow: true,
-                records,
-                deadline,
-            })
+        self.group_mut(id);
+        let ((result, discarded, exists), (all, _)) = self.touch(id, now, |group, step| {
+            // A replay can find an empty group of another type, whose records have been deleted but not compacted.
+            if group.as_share().is_none() {
+                *group = Group::new(GroupType::Share, group.header_mut().take_durable());
+            }
+            let Group::Share(group) = group else { unreachable!("the group was converted") };
+            step.records = std::mem::take(records);
+            let mut step = ShareStep::new(id, group, step);
+            (operation(&mut step), step.discarded, step.group.exists())
         });
-        self.share.deadline = deadline;
-        self.share.discarded.extend((discarded > 0).then(|| (Arc::clone(id), discarded)));
+        *records = all;
+        self.discarded_dead_letters.extend((discarded > 0).then(|| (Arc::clone(id), discarded)));
+        if !exists {
+            self.forget_group(id);
+        }
         result
     }
 

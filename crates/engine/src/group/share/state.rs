@@ -10,6 +10,7 @@ use wire::consumer_offsets::ShareGroupMemberMetadataValue;
 use super::members::Assignment;
 use super::records::ShareRecord;
 use crate::group::GroupState;
+use crate::group::header::GroupHeader;
 use crate::group::reset::Reset;
 use crate::share::{PartitionKey, PendingRange, Snapshot};
 use crate::{LeaderEpoch, TopicId};
@@ -41,6 +42,7 @@ pub(super) struct StoredPartition {
 /// A share group.
 #[derive(Debug, Default)]
 pub struct ShareGroup {
+    pub(super) header: GroupHeader,
     epoch: Option<i32>,
     pub(super) members: BTreeMap<Str, Member>,
     /// The sorted ids of each topic's subscribers.
@@ -53,6 +55,10 @@ pub struct ShareGroup {
 }
 
 impl ShareGroup {
+    pub(in crate::group) fn new(header: GroupHeader) -> Self {
+        Self { header, ..Self::default() }
+    }
+
     pub(super) fn epoch(&self) -> i32 {
         self.epoch.unwrap_or(0)
     }

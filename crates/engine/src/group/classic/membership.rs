@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::incremental::Incremental;
-use super::state::{Group, JoinTimer, Step};
-use super::{
+use super::{ClassicGroup, JoinTimer};
+use crate::Now;
+use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::{
     GroupError, GroupState, HeartbeatRequest, JoinReply, LeaveReply, LeaveRequest, LeavingMember,
     Reply,
 };
-use crate::Now;
 
 /// What is due in a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,8 +20,8 @@ enum Due {
     Sync,
 }
 
-impl Group {
-    pub(super) fn heartbeat(
+impl ClassicGroup {
+    pub(in crate::group) fn heartbeat(
         &mut self,
         request: &HeartbeatRequest,
         now: Now,
@@ -32,7 +32,7 @@ impl Group {
             member.instance_id.as_deref(),
             Some(member.generation),
         )?;
-        if member.generation != self.generation {
+        if member.generation != self.header.generation {
             return Err(GroupError::IllegalGeneration);
         }
         self.renew_session(&member.member_id, now);
@@ -44,14 +44,18 @@ impl Group {
     }
 
     /// A member has shown that it lives.
-    pub(super) fn renew_session(&mut self, id: &str, now: Now) {
+    pub(in crate::group) fn renew_session(&mut self, id: &str, now: Now) {
         let member = self.members.get_mut(id).expect("the caller has looked it up");
         member.deadline = now.after(member.session_timeout);
         let deadline = member.deadline;
-        self.arm(deadline);
+        self.header.arm(deadline);
     }
 
-    pub(super) fn leave(&mut self, request: &LeaveRequest, step: &mut Step<'_>) -> LeaveReply {
+    pub(in crate::group) fn leave(
+        &mut self,
+        request: &LeaveRequest,
+        step: &mut Step<'_>,
+    ) -> LeaveReply {
         let mut members = Vec::with_capacity(request.members.len());
         let before = self.members.len();
         for leaving in &request.members {
@@ -80,18 +84,13 @@ impl Group {
         leaving: &LeavingMember,
         step: &mut Step<'_>,
     ) -> Result<(), GroupError> {
-        if let Some(group) = &mut self.incremental
-            && !self.pending.contains_key(&leaving.member_id)
-        {
-            return group.leave(leaving, step.now);
-        }
         let instance_id = leaving.instance_id.as_deref();
         if leaving.member_id.is_empty() {
             // An administrator removes a static member.
             let holder = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
             let holder = holder.cloned().ok_or(GroupError::UnknownMemberId)?;
             self.drop_member(&holder, step);
-        } else if !self.withdraw(&leaving.member_id) {
+        } else if !self.header.remove_pending(&leaving.member_id) {
             self.check_member(&leaving.member_id, instance_id, None)?;
             self.drop_member(&leaving.member_id, step);
         }
@@ -100,7 +99,7 @@ impl Group {
 
     /// Removes a member; what it has parked is answered `UNKNOWN_MEMBER_ID`, so that a client that is
     /// still there joins anew.
-    pub(super) fn drop_member(&mut self, id: &str, step: &mut Step<'_>) {
+    pub(in crate::group) fn drop_member(&mut self, id: &str, step: &mut Step<'_>) {
         let error = GroupError::UnknownMemberId;
         self.answer_join(id, JoinReply::refused(error, Arc::from("")), step);
         let Some(mut member) = self.remove(id) else { return };
@@ -110,10 +109,7 @@ impl Group {
     }
 
     /// Starts the timers of members that came from the log.
-    pub(super) fn start_timers(&mut self, step: &mut Step<'_>) {
-        if let Some(group) = &mut self.incremental {
-            return group.start_timers(step);
-        }
+    pub(in crate::group) fn start_sessions(&mut self, step: &mut Step<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             self.renew_session(&id, step.now);
@@ -125,32 +121,27 @@ impl Group {
 
     /// For so long nobody could be served: all that is due comes so much later. A session that was kept up all the same
     /// does not become longer than it is.
-    pub(super) fn put_off(&mut self, pause: Duration, now: Now) {
-        if let Some(group) = &mut self.incremental {
-            group.extend_deadlines(pause);
-        }
+    pub(in crate::group) fn put_off(&mut self, pause: Duration, now: Now) {
         for member in self.members.values_mut() {
             let later = member.deadline.saturating_add(pause);
             let whole = now.after(member.session_timeout);
             member.deadline = if member.is_new { later } else { later.min(whole) };
         }
         let join_timer = self.join_timer.as_mut().map(JoinTimer::at_mut);
-        let others = self.pending.values_mut().chain(&mut self.sync_deadline).chain(join_timer);
+        let others =
+            self.header.pending.values_mut().chain(&mut self.sync_deadline).chain(join_timer);
         for at in others {
             *at = at.saturating_add(pause);
         }
-        self.wake = self.earliest();
+        self.header.wake = self.earliest();
     }
 
     /// Does all that is due, in the order of the deadlines, then finds out when to wake next.
-    pub(super) fn on_time(&mut self, step: &mut Step<'_>) {
-        if let Some(group) = &mut self.incremental {
-            group.expire_members(step.now);
-        }
+    pub(in crate::group) fn on_time(&mut self, step: &mut Step<'_>) {
         for (_, due) in self.due(step.now.tick) {
             match due {
                 Due::Pending(id) => {
-                    self.withdraw(&id);
+                    self.header.remove_pending(&id);
                     self.complete_if_all_joined(step);
                 }
                 Due::Session(id) => self.on_session_end(&id, step),
@@ -166,12 +157,12 @@ impl Group {
                 }
             }
         }
-        self.wake = self.earliest();
+        self.header.wake = self.earliest();
     }
 
     fn due(&self, tick: Duration) -> Vec<(Duration, Due)> {
         let mut due: Vec<(Duration, Due)> = Vec::new();
-        due.extend(self.pending.iter().map(|(id, at)| (*at, Due::Pending(Arc::clone(id)))));
+        due.extend(self.header.pending.iter().map(|(id, at)| (*at, Due::Pending(Arc::clone(id)))));
         let expiring = self.members.values().filter(|member| member.may_expire());
         due.extend(expiring.map(|member| (member.deadline, Due::Session(Arc::clone(&member.id)))));
         due.extend(self.join_timer.map(|timer| (timer.at(), Due::Join)));
@@ -185,10 +176,9 @@ impl Group {
         let expiring = self.members.values().filter(|member| member.may_expire());
         expiring
             .map(|member| member.deadline)
-            .chain(self.pending.values().copied())
+            .chain(self.header.pending.values().copied())
             .chain(self.join_timer.map(JoinTimer::at))
             .chain(self.sync_deadline)
-            .chain(self.incremental.as_ref().and_then(Incremental::earliest_deadline))
             .min()
     }
 
@@ -229,8 +219,8 @@ impl Group {
 mod tests {
     use bytes::Bytes;
 
-    use super::super::{Effects, GroupConfig, Groups, JoinRequest, Request, Token};
     use super::*;
+    use crate::group::{Effects, GroupConfig, Groups, JoinRequest, Request, Token};
 
     fn at(seconds: u64) -> Now {
         Now { wall_ms: 0, tick: Duration::from_secs(seconds) }

@@ -5,12 +5,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::records::GroupRecord;
-use super::state::{Group, Step};
-use super::{GroupError, GroupState, Reply, SyncReply, SyncRequest, Token};
+use super::ClassicGroup;
+use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::records::GroupRecord;
+use crate::group::{GroupError, GroupState, Reply, SyncReply, SyncRequest, Token};
 
-impl Group {
-    pub(super) fn sync(&mut self, token: Token, request: SyncRequest, step: &mut Step<'_>) {
+impl ClassicGroup {
+    pub(in crate::group) fn sync(
+        &mut self,
+        token: Token,
+        request: SyncRequest,
+        step: &mut Step<'_>,
+    ) {
         if let Err(error) = self.check_sync(&request) {
             step.reply(token, Reply::Sync(Err(error)));
             return;
@@ -47,7 +53,7 @@ impl Group {
             member.instance_id.as_deref(),
             Some(member.generation),
         )?;
-        if member.generation != self.generation {
+        if member.generation != self.header.generation {
             return Err(GroupError::IllegalGeneration);
         }
         let differs = |said: &Option<Arc<str>>, is: &Option<Arc<str>>| {
@@ -100,7 +106,7 @@ impl Group {
     }
 
     /// Ends all parked syncs with an error; assignments are void.
-    pub(super) fn refuse_syncs(&mut self, error: GroupError, step: &mut Step<'_>) {
+    pub(in crate::group) fn refuse_syncs(&mut self, error: GroupError, step: &mut Step<'_>) {
         assert_eq!(self.state, GroupState::CompletingRebalance, "syncs are parked only then");
         self.assign(BTreeMap::new());
         let ids: Vec<_> = self.members.keys().cloned().collect();

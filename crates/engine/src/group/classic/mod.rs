@@ -3,6 +3,12 @@
 //! The rules of who is in, who leads, which protocol wins and who is who. The moves between states are
 //! in `join`, `rebalance`, `sync` and `membership`.
 
+mod join;
+mod membership;
+mod protocol;
+mod rebalance;
+mod sync;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +16,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ClusterView;
-use super::incremental::Incremental;
+use super::header::GroupHeader;
 use super::offset_store::OffsetStore;
+use super::protocol::Step;
 use super::records::{GroupRecord, GroupSnapshot, MemberSnapshot};
 use super::reset::Reset;
 use super::{
@@ -22,23 +29,6 @@ use crate::Now;
 
 /// What a member costs beside what it brings, or an id that was given out.
 pub(super) const MEMBER_BYTES: usize = 128;
-
-/// What one step gathers.
-pub(super) struct Step<'a> {
-    pub(super) now: Now,
-    pub(super) config: &'a GroupConfig,
-    pub(super) cluster: &'a dyn ClusterView,
-    pub(super) cluster_version: u64,
-    pub(super) offsets: &'a OffsetStore,
-    pub(super) records: Vec<GroupRecord>,
-    pub(super) replies: Vec<(Token, Reply)>,
-}
-
-impl Step<'_> {
-    pub(super) fn reply(&mut self, token: Token, reply: Reply) {
-        self.replies.push((token, reply));
-    }
-}
 
 /// A member of a group.
 #[derive(Debug)]
@@ -121,17 +111,14 @@ impl JoinTimer {
     }
 }
 
-/// A group.
+/// A group that uses JoinGroup and SyncGroup, or only stores offsets.
 #[derive(Debug)]
-pub(super) struct Group {
-    pub(super) id: Arc<str>,
-    /// Set for a consumer or streams group, which has no classic members.
-    pub(super) incremental: Option<Incremental>,
+pub(super) struct ClassicGroup {
+    pub(super) header: GroupHeader,
     pub(super) state: GroupState,
     /// The state before; tells an initial rebalance from others.
     pub(super) came_from_empty: bool,
-    pub(super) generation: i32,
-    /// That is still the one that the log had.
+    /// The generation is still the one that was loaded from the log.
     pub(super) is_restored: bool,
     /// `None` for a group that only stores offsets.
     pub(super) protocol_type: Option<Arc<str>>,
@@ -143,8 +130,6 @@ pub(super) struct Group {
     pub(super) members: BTreeMap<Arc<str>, Member>,
     /// Instance id to member id.
     pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Member ids that were given out (KIP-394), and until when they are good.
-    pub(super) pending: BTreeMap<Arc<str>, Duration>,
     /// Members of this generation that have not synced yet.
     pub(super) unsynced: BTreeSet<Arc<str>>,
     /// Until when they may.
@@ -154,15 +139,7 @@ pub(super) struct Group {
     pub(super) new_member_added: bool,
     /// What the members read; `None` if that cannot be known.
     pub(super) subscribed: Option<BTreeSet<Arc<str>>>,
-    /// Oldest first.
-    pub(super) resets: Vec<Reset>,
-    /// The generation at which this coordinator last removed all members.
-    pub(super) fenced_below: Option<i32>,
-    /// The metadata version against which its offsets were last checked for truncations.
-    pub(super) checked_version: u64,
-    /// Not later than the earliest deadline of all in here.
-    pub(super) wake: Option<Duration>,
-    /// What members and ids that were given out take in memory.
+    /// Estimated memory of the members.
     member_bytes: usize,
     /// How many members have a parked join.
     joining: usize,
@@ -171,14 +148,12 @@ pub(super) struct Group {
     next_order: u64,
 }
 
-impl Group {
-    pub(super) fn new(id: Arc<str>) -> Self {
+impl ClassicGroup {
+    pub(super) fn new(header: GroupHeader) -> Self {
         Self {
-            id,
-            incremental: None,
+            header,
             state: GroupState::Empty,
             came_from_empty: false,
-            generation: 0,
             is_restored: false,
             protocol_type: None,
             protocol: None,
@@ -186,27 +161,15 @@ impl Group {
             state_since_ms: None,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
-            pending: BTreeMap::new(),
             unsynced: BTreeSet::new(),
             sync_deadline: None,
             join_timer: None,
             new_member_added: false,
             subscribed: None,
-            resets: Vec::new(),
-            fenced_below: None,
-            checked_version: 0,
-            wake: None,
             member_bytes: 0,
             joining: 0,
             supported: BTreeMap::new(),
             next_order: 0,
-        }
-    }
-
-    /// Asks to be woken at `at`, or earlier.
-    pub(super) fn arm(&mut self, at: Duration) {
-        if self.wake.is_none_or(|wake| at < wake) {
-            self.wake = Some(at);
         }
     }
 
@@ -241,20 +204,20 @@ impl Group {
         if self.leader.is_none() {
             self.leader = Some(Arc::clone(&member.id));
         }
-        self.withdraw(&member.id);
+        self.header.remove_pending(&member.id);
         self.member_bytes += member.bytes();
         self.count_protocols(&member.protocols, true);
         self.joining += usize::from(member.joining.is_some());
         member.order = self.next_order;
         self.next_order += 1;
-        self.arm(member.deadline);
+        self.header.arm(member.deadline);
         let before = self.members.insert(Arc::clone(&member.id), member);
         assert!(before.is_none(), "a member id names one member");
     }
 
     /// Takes a member out and returns it with what is parked; another leads if it led.
     pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
-        self.withdraw(id);
+        self.header.remove_pending(id);
         self.unsynced.remove(id);
         let member = self.members.remove(id)?;
         self.member_bytes -= member.bytes();
@@ -311,28 +274,6 @@ impl Group {
         }
     }
 
-    /// Gives out an id that is good until then.
-    pub(super) fn promise(&mut self, id: &Arc<str>, until: Duration) {
-        if self.pending.insert(Arc::clone(id), until).is_none() {
-            self.member_bytes += MEMBER_BYTES + id.len();
-        }
-        self.arm(until);
-    }
-
-    /// An id that was given out is so no more; says whether it was.
-    pub(super) fn withdraw(&mut self, id: &str) -> bool {
-        let was_pending = self.pending.remove(id).is_some();
-        if was_pending {
-            self.member_bytes -= MEMBER_BYTES + id.len();
-        }
-        was_pending
-    }
-
-    /// What members and ids that were given out take in memory.
-    pub(super) fn member_bytes(&self) -> usize {
-        self.member_bytes + self.incremental.as_ref().map_or(0, Incremental::bytes)
-    }
-
     fn count_protocols(&mut self, protocols: &[(Arc<str>, Bytes)], more: bool) {
         for (name, _) in protocols {
             let count = self.supported.entry(Arc::clone(name)).or_default();
@@ -364,7 +305,12 @@ impl Group {
         if let Some(instance_id) = instance_id {
             let holder = self.static_members.get(instance_id).ok_or(GroupError::UnknownMemberId)?;
             if **holder != *id {
-                let fence = self.resets.last().map(|reset| reset.generation).max(self.fenced_below);
+                let fence = self
+                    .header
+                    .resets
+                    .last()
+                    .map(|reset| reset.generation)
+                    .max(self.header.fenced_below);
                 let dropped =
                     generation.zip(fence).is_some_and(|(generation, fence)| generation < fence);
                 return Err(if dropped || self.members[holder].is_silent {
@@ -391,7 +337,7 @@ impl Group {
     }
 
     pub(super) fn all_joined(&self) -> bool {
-        self.joining == self.members.len() && self.pending.is_empty()
+        self.joining == self.members.len() && self.header.pending.is_empty()
     }
 
     /// Parks a join. A join of this member that was parked already is told to come again: its client
@@ -495,18 +441,6 @@ impl Group {
         Some(topics)
     }
 
-    /// Whether the group reads `topic`. A consumer group whose subscriptions cannot be read counts as
-    /// reading all.
-    pub(super) fn reads(&self, topic: &str) -> bool {
-        if let Some(group) = &self.incremental {
-            return group.reads(topic);
-        }
-        match &self.subscribed {
-            Some(topics) => topics.contains(topic),
-            None => self.uses_consumer_protocol(),
-        }
-    }
-
     // What others see.
 
     /// The members as the leader gets them, oldest first.
@@ -526,7 +460,7 @@ impl Group {
     pub(super) fn joined(&self, id: &Arc<str>) -> JoinReply {
         JoinReply {
             error: None,
-            generation: self.generation,
+            generation: self.header.generation,
             protocol_type: self.protocol_type.clone(),
             protocol_name: self.protocol.clone(),
             leader: self.leader.clone().unwrap_or_default(),
@@ -543,7 +477,7 @@ impl Group {
         let protocol = self.protocol.as_deref();
         GroupSnapshot {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            generation: self.generation,
+            generation: self.header.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             state_since_ms: self.state_since_ms.unwrap_or(-1),
@@ -563,11 +497,10 @@ impl Group {
         }
     }
 
-    /// Becomes what was stored. Resets stay.
-    pub(super) fn restore(&mut self, stored: GroupSnapshot) {
-        let mut fresh = Self::new(Arc::clone(&self.id));
-        fresh.resets = std::mem::take(&mut self.resets);
-        fresh.generation = stored.generation;
+    /// Rebuilds a group from its record.
+    pub(super) fn restore(header: GroupHeader, stored: GroupSnapshot) -> Self {
+        let mut fresh = Self::new(header);
+        fresh.header.generation = stored.generation;
         fresh.is_restored = true;
         for member in stored.members {
             let protocol = stored.protocol.clone().unwrap_or_default();
@@ -596,9 +529,9 @@ impl Group {
         fresh.protocol = stored.protocol;
         fresh.leader = stored.leader;
         fresh.state_since_ms = Some(stored.state_since_ms).filter(|since| *since >= 0);
-        fresh.wake = None;
+        fresh.header.wake = None;
         fresh.refresh_subscriptions();
-        *self = fresh;
+        fresh
     }
 
     pub(super) fn describe(&self) -> Description {
@@ -606,7 +539,7 @@ impl Group {
         let protocol = self.protocol.as_deref().filter(|_| stable);
         Description {
             state: self.state,
-            generation: self.generation,
+            generation: self.header.generation,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             protocol_name: self.protocol.clone().filter(|_| stable).unwrap_or_default(),
             members: self
@@ -621,16 +554,7 @@ impl Group {
                     assignment: if stable { member.assignment.clone() } else { Bytes::new() },
                 })
                 .collect(),
-            last_reset: self.resets.last().map(Reset::describe),
-        }
-    }
-
-    pub(super) fn listed(&self) -> Listed {
-        Listed {
-            kind: self.kind(),
-            group: Arc::clone(&self.id),
-            protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            state: self.current_state(),
+            last_reset: self.header.resets.last().map(Reset::describe),
         }
     }
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::records::GroupRecord;
-use super::state::{Group, MEMBER_BYTES, Member, Step, offered_bytes};
-use super::{GroupConfig, GroupError, GroupState, JoinReply, JoinRequest, Reply, Token};
+use super::{ClassicGroup, MEMBER_BYTES, Member, offered_bytes};
+use crate::group::protocol::{Group, Step};
+use crate::group::records::GroupRecord;
+use crate::group::{GroupConfig, GroupError, GroupState, JoinReply, JoinRequest, Reply, Token};
 
 /// How long a parked join of a member without an id is kept: such a client cannot send heartbeats and
 /// its going away is not seen. Kafka's constant.
@@ -25,7 +26,7 @@ const GROUP_MAX: usize = 2 * OFFERS_MAX;
 
 impl JoinReply {
     /// A join that failed.
-    pub(super) fn refused(error: GroupError, member_id: Arc<str>) -> Self {
+    pub(in crate::group) fn refused(error: GroupError, member_id: Arc<str>) -> Self {
         Self {
             error: Some(error),
             generation: -1,
@@ -41,7 +42,7 @@ impl JoinReply {
 
 impl JoinRequest {
     /// What can be refused before looking at the group.
-    pub(super) fn check(&self, config: &GroupConfig) -> Result<(), GroupError> {
+    pub(in crate::group) fn check(&self, config: &GroupConfig) -> Result<(), GroupError> {
         if self.group.is_empty() || self.group.len() > TEXT_MAX_BYTES {
             return Err(GroupError::InvalidGroupId);
         }
@@ -68,7 +69,7 @@ impl JoinRequest {
 
     /// Why there is no room for what this member brings in addition to what it had brought to `group`, if there is
     /// none.
-    pub(super) fn lacks_room(
+    pub(in crate::group) fn lacks_room(
         &self,
         group: Option<&Group>,
         config: &GroupConfig,
@@ -76,9 +77,11 @@ impl JoinRequest {
         let instance = self.instance_id.as_deref().map_or(0, str::len);
         let texts = instance + self.client_id.len() + self.client_host.len();
         let brings = MEMBER_BYTES + texts + offered_bytes(&self.protocols);
-        let known = group.and_then(|group| group.members.get(group.place_of(self)));
+        let known = group
+            .and_then(Group::as_classic)
+            .and_then(|group| group.members.get(group.place_of(self)));
         let more = brings.saturating_sub(known.map_or(0, Member::bytes));
-        let all = group.map_or(0, Group::member_bytes) + more;
+        let all = group.map_or(0, |group| group.member_bytes()) + more;
         // Whoever is in, and brings no more than before, stays.
         if more > 0 && all > GROUP_MAX * config.max_batch_bytes {
             return Some(GroupError::GroupMaxSizeReached);
@@ -87,7 +90,7 @@ impl JoinRequest {
     }
 
     /// Protocols by name, the first of each name.
-    pub(super) fn distinct_protocols(&self) -> Vec<(Arc<str>, Bytes)> {
+    pub(in crate::group) fn distinct_protocols(&self) -> Vec<(Arc<str>, Bytes)> {
         let mut protocols: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(self.protocols.len());
         let mut seen = std::collections::BTreeSet::new();
         for (name, metadata) in &self.protocols {
@@ -99,7 +102,7 @@ impl JoinRequest {
     }
 
     /// `client id or instance id`, dash, a random UUID.
-    pub(super) fn new_member_id(&self) -> Arc<str> {
+    pub(in crate::group) fn new_member_id(&self) -> Arc<str> {
         let mut id = self.instance_id.as_ref().unwrap_or(&self.client_id).to_string();
         let hex = format!("{:032x}", self.fresh_id);
         for (at, digit) in hex.chars().enumerate() {
@@ -116,9 +119,9 @@ fn millis(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or_default())
 }
 
-impl Group {
+impl ClassicGroup {
     /// A join. `is_new_group`: the group was made for it and is stored even if nothing else is.
-    pub(super) fn join(
+    pub(in crate::group) fn join(
         &mut self,
         token: Token,
         request: &JoinRequest,
@@ -147,7 +150,7 @@ impl Group {
             step.reply(token, Reply::Join(reply));
         }
         if is_new_group && step.records.is_empty() {
-            step.records.push(GroupRecord::empty_group(&self.id));
+            step.records.push(GroupRecord::empty_group(&self.header.id));
         }
     }
 
@@ -165,7 +168,7 @@ impl Group {
         // Whose id was not stored takes its place without one. Nobody has to join for that.
         let id = &request.member_id;
         if !id.is_empty()
-            && !self.pending.contains_key(id)
+            && !self.header.pending.contains_key(id)
             && let Err(error) = self.check_member(id, request.instance_id.as_deref(), None)
         {
             return error;
@@ -220,11 +223,11 @@ impl Group {
             self.add_member(token, request, &id, protocols, step);
             return None;
         }
-        if self.pending.len() >= step.config.max_pending_members {
+        if self.header.pending.len() >= step.config.max_pending_members {
             return Some(JoinReply::refused(GroupError::GroupMaxSizeReached, Arc::from("")));
         }
         let until = step.now.after(millis(request.session_timeout_ms));
-        self.promise(&id, until);
+        self.header.add_pending(&id, until);
         Some(JoinReply::refused(GroupError::MemberIdRequired, id))
     }
 
@@ -237,7 +240,7 @@ impl Group {
         step: &mut Step<'_>,
     ) -> Option<JoinReply> {
         let id = &request.member_id;
-        if self.pending.contains_key(id) {
+        if self.header.pending.contains_key(id) {
             if request.instance_id.is_some() {
                 // An id that was given to a dynamic member.
                 return Some(JoinReply::refused(GroupError::UnknownServerError, Arc::clone(id)));

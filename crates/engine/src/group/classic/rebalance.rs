@@ -11,16 +11,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::records::GroupRecord;
-use super::state::{Group, JoinTimer, Step};
-use super::{GroupError, GroupState};
+use super::{ClassicGroup, JoinTimer};
+use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::records::GroupRecord;
+use crate::group::{GroupError, GroupState};
 
 /// The least time until a join phase that nobody joined is looked at again.
 const RETRY_AT_LEAST: Duration = Duration::from_millis(100);
 
-impl Group {
+impl ClassicGroup {
     /// Begins a rebalance, or ends the join phase of the one under way if all are there.
-    pub(super) fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
         if self.state == GroupState::PreparingRebalance {
             self.maybe_complete_join(step);
         } else {
@@ -29,7 +30,7 @@ impl Group {
     }
 
     /// Ends the join phase if all are there; the initial delay is waited out all the same.
-    pub(super) fn maybe_complete_join(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn maybe_complete_join(&mut self, step: &mut Step<'_>) {
         if self.state == GroupState::PreparingRebalance
             && !self.came_from_empty
             && self.all_joined()
@@ -38,7 +39,7 @@ impl Group {
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn prepare_rebalance(&mut self, step: &mut Step<'_>) {
         if self.state == GroupState::CompletingRebalance {
             self.refuse_syncs(GroupError::RebalanceInProgress, step);
         }
@@ -62,11 +63,11 @@ impl Group {
 
     fn set_join_timer(&mut self, timer: JoinTimer) {
         self.join_timer = Some(timer);
-        self.arm(timer.at());
+        self.header.arm(timer.at());
     }
 
     /// The join timer has fired.
-    pub(super) fn on_join_timer(&mut self, timer: JoinTimer, step: &mut Step<'_>) {
+    pub(in crate::group) fn on_join_timer(&mut self, timer: JoinTimer, step: &mut Step<'_>) {
         self.join_timer = None;
         match timer {
             JoinTimer::Initial { delay, remaining, .. }
@@ -83,7 +84,7 @@ impl Group {
     }
 
     /// Ends the join phase: dynamic members that did not come are out, the next generation begins.
-    pub(super) fn complete_join(&mut self, step: &mut Step<'_>) {
+    pub(in crate::group) fn complete_join(&mut self, step: &mut Step<'_>) {
         assert_eq!(self.state, GroupState::PreparingRebalance, "only a join phase can end");
         self.join_timer = None;
         let absent: Vec<_> = self
@@ -101,7 +102,7 @@ impl Group {
             self.set_join_timer(JoinTimer::Rejoin { at });
             return;
         }
-        self.generation = self.generation.checked_add(1).unwrap_or(0);
+        self.header.generation = self.header.generation.checked_add(1).unwrap_or(0);
         self.is_restored = false;
         self.unsynced.clear();
         if self.members.is_empty() {
@@ -145,6 +146,6 @@ impl Group {
         self.unsynced.extend(ids);
         let until = step.now.after(self.rebalance_timeout());
         self.sync_deadline = Some(until);
-        self.arm(until);
+        self.header.arm(until);
     }
 }
