@@ -1,6 +1,6 @@
 //! A broker: what survives its process, its machine and its disk; and the process.
 //!
-//! It carries out what [`Progress`] and [`Follow`] say, as `broker/src/partition/replica.rs` does.
+//! It executes the decisions of [`Replica`], [`Progress`] and [`Follow`], as `broker/src/partition/` does.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use engine::log::{Epochs, LogState};
 use engine::metadata::Partition;
 use engine::replication::follower::{Answer, Follow, Step};
-use engine::replication::leader::{Begin, Fetched, Progress, Proposal};
+use engine::replication::leader::{Fetched, Progress, Proposal};
+use engine::replication::replica::{Event, Facts, Replica, State, Truncation, TruncationKind};
 use engine::{BrokerId, LeaderEpoch, Now, Offset};
 use wire::ErrorCode;
 
@@ -97,12 +98,13 @@ pub(crate) struct Known {
     pub(crate) is_fenced: bool,
 }
 
-/// What a process is to the partition.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Role {
-    Waiting,
-    Leader(Progress),
-    Follower(LeaderEpoch),
+/// A job that changes the end of the log, and that may be running when the leader changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum LogJob {
+    /// Appends a fetched record.
+    Write(Entry),
+    /// Removes the records from this offset on.
+    Truncate(Offset),
 }
 
 /// A running broker.
@@ -112,7 +114,10 @@ pub(crate) struct Process {
     pub(crate) epoch: i64,
     /// The place that gives it its role; none before the metadata know its registration.
     pub(crate) place: Option<Arc<Partition>>,
-    pub(crate) role: Role,
+    /// `None` while it has no assignment that includes it.
+    replica: Option<Replica>,
+    /// The job that is running on its log.
+    pub(crate) job: Option<LogJob>,
     /// The records whose producers wait, with `acks=all`.
     waiting: Vec<Offset>,
     /// The leader's watermark, as it told last.
@@ -169,7 +174,8 @@ impl Node {
         self.process = Some(Process {
             epoch,
             place: None,
-            role: Role::Waiting,
+            replica: None,
+            job: None,
             waiting: Vec::new(),
             told: 0,
             is_stopping: false,
@@ -178,9 +184,78 @@ impl Node {
 
     /// What it knows of its followers, if it believes that it leads.
     pub(crate) fn leads(&self) -> Option<&Progress> {
-        match &self.process.as_ref()?.role {
-            Role::Leader(progress) => Some(progress),
-            Role::Waiting | Role::Follower(_) => None,
+        self.replica()?.progress()
+    }
+
+    fn replica(&self) -> Option<&Replica> {
+        self.process.as_ref()?.replica.as_ref()
+    }
+
+    /// Runs the replica state machine, and executes its effects.
+    fn step(&mut self, event: Event, mutant: Option<Mutant>) {
+        let Some(Process { replica: Some(replica), place: Some(assignment), job, waiting, .. }) =
+            &mut self.process
+        else {
+            return;
+        };
+        let facts = Facts {
+            assignment,
+            end: self.disk.end(),
+            high_watermark: self.disk.watermark,
+            is_writing: matches!(job, Some(LogJob::Write(_)))
+                && mutant != Some(Mutant::IgnoresRunningWrite),
+            has_failed: false,
+            may_lack_remote: false,
+        };
+        let effects = replica.step(event, &facts);
+        if effects.discard_appends {
+            waiting.clear();
+        }
+        if effects.begin_epoch {
+            self.disk.epochs.assign(assignment.leader_epoch, facts.end);
+        }
+        if effects.role_changed && !effects.begin_epoch && mutant == Some(Mutant::CutsToWatermark) {
+            self.disk.cut(index(self.disk.watermark));
+        }
+    }
+
+    /// Whether a job is planned or running.
+    pub(crate) fn has_job(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.job.is_some())
+            || self.planned_truncation().is_some()
+    }
+
+    fn planned_truncation(&self) -> Option<Truncation> {
+        if let State::TruncationPlanned(plan) = self.replica()?.state() {
+            Some(*plan)
+        } else {
+            None
+        }
+    }
+
+    /// Completes the running job, or else starts the planned truncation.
+    pub(crate) fn advance_job(&mut self, mutant: Option<Mutant>) {
+        let plan = self.planned_truncation();
+        let Some(process) = &mut self.process else { return };
+        match (process.job.take(), plan) {
+            (Some(LogJob::Write(entry)), _) => {
+                self.disk.append(entry);
+                // A new leader's high watermark says nothing about a record from the previous one.
+                if process.replica.as_mut().is_some_and(|replica| replica.fetching().is_some()) {
+                    self.disk.watermark =
+                        self.disk.watermark.max(process.told.min(self.disk.end()));
+                }
+                self.step(Event::WriteFinished, mutant);
+            }
+            (Some(LogJob::Truncate(to)), _) => {
+                self.disk.cut(index(to));
+                self.step(Event::Truncated, mutant);
+            }
+            (None, Some(plan)) => {
+                process.job = Some(LogJob::Truncate(plan.to));
+                self.step(Event::StartTruncation(plan), mutant);
+            }
+            (None, None) => {}
         }
     }
 
@@ -254,48 +329,21 @@ impl Node {
         {
             Arc::make_mut(place).elr.clear();
         }
-        let role = |place: &Arc<Partition>| {
-            (place.leader, place.leader_epoch, place.replicas.contains(&self.id))
-        };
-        let same = |old: &Arc<Partition>, new: &Arc<Partition>| role(old) == role(new);
-        if let (Some(old), Some(new)) = (&process.place, &place)
-            && same(old, new)
-        {
-            if let Role::Leader(progress) = &mut process.role {
-                progress.configured(new);
-            }
-            process.place = place;
-            return;
-        }
-        process.role = match &place {
-            Some(place) if place.leader == Some(self.id) => {
-                let (start, high_watermark) = (self.disk.end(), self.disk.watermark);
-                self.disk.epochs.assign(place.leader_epoch, start);
-                let before = match &process.role {
-                    Role::Leader(before) => Some(before),
-                    Role::Follower(_) | Role::Waiting => None,
-                };
-                let begin = Begin { me: self.id, place, start, high_watermark, before };
-                Role::Leader(Progress::new(begin))
-            }
-            Some(place) if place.leader.is_some() && place.replicas.contains(&self.id) => {
-                Role::Follower(place.leader_epoch)
-            }
-            _ => Role::Waiting,
-        };
-        if !matches!(process.role, Role::Leader(_)) {
+        if place.as_ref().is_some_and(|place| place.replicas.contains(&self.id)) {
+            process.replica.get_or_insert_with(|| Replica::new(self.id));
+        } else {
+            (process.replica, process.job) = (None, None);
             process.waiting.clear();
-            if mutant == Some(Mutant::CutsToWatermark) {
-                self.disk.cut(index(self.disk.watermark));
-            }
         }
         process.place = place;
+        self.step(Event::Assigned, mutant);
     }
 
     /// Takes a record of a producer with `acks=all`, if it leads and enough are in sync; says whether it did.
     pub(crate) fn produce(&mut self, value: u8, mutant: Option<Mutant>) -> bool {
-        let Some(Process { role: Role::Leader(_), place: Some(place), waiting, .. }) =
-            &mut self.process
+        let is_leader = self.leads().is_some();
+        let Some(Process { place: Some(place), waiting, .. }) =
+            self.process.as_mut().filter(|_| is_leader)
         else {
             return false;
         };
@@ -317,11 +365,12 @@ impl Node {
             Durability::Replicated => self.disk.end(),
             Durability::Fsync => Offset::try_from(self.disk.flushed).expect("a few records"),
         };
-        let Some(Process { role: Role::Leader(progress), place: Some(place), waiting, .. }) =
+        let Some(Process { replica: Some(replica), place: Some(place), waiting, .. }) =
             &mut self.process
         else {
             return Vec::new();
         };
+        let Some(progress) = replica.progress_mut() else { return Vec::new() };
         let min_isr = if mutant == Some(Mutant::CommitsBelowMin) { 1 } else { MIN_ISR };
         let mut watermark = progress.high_watermark(vouched, place.enough(min_isr));
         if mutant == Some(Mutant::ForgetsTheProposed) {
@@ -348,7 +397,8 @@ impl Node {
     /// Asks its leader for what comes next.
     pub(crate) fn fetch(&self, durability: Durability, mutant: Option<Mutant>) -> Option<Fetch> {
         let process = self.process.as_ref()?;
-        let Role::Follower(leader_epoch) = process.role else { return None };
+        let State::Follower(follower) = self.replica()?.state() else { return None };
+        let leader_epoch = process.job.is_none().then_some(follower.leader_epoch())?;
         let may_be_unflushed = match durability {
             _ if !self.is_in_sync() && mutant != Some(Mutant::JoinsUnflushed) => {
                 self.disk.end() < process.told
@@ -375,11 +425,11 @@ impl Node {
         mutant: Option<Mutant>,
     ) -> Option<Fetchable> {
         let end = self.disk.end();
-        let Process { role: Role::Leader(progress), place: Some(place), .. } =
-            self.process.as_mut()?
+        let Process { replica: Some(replica), place: Some(place), .. } = self.process.as_mut()?
         else {
             return None;
         };
+        let progress = replica.progress_mut()?;
         (place.leader_epoch == fetch.leader_epoch).then_some(())?;
         let mut answer = Answer { error: ErrorCode::None, diverging: None, log_start: 0 };
         let found = fetch.last_epoch.and_then(|last| self.disk.epochs.end_offset_for(last, end));
@@ -408,44 +458,56 @@ impl Node {
         Some(Fetchable { answer, entry, watermark: self.disk.watermark })
     }
 
-    /// Takes the answer; says whether it has cut what it knew to be committed.
-    pub(crate) fn take(&mut self, fetched: Fetchable, now: Now) -> bool {
+    /// Applies a fetch response, which may start or plan a job. Returns the truncation that it plans, if any.
+    pub(crate) fn take(
+        &mut self,
+        fetched: Fetchable,
+        now: Now,
+        mutant: Option<Mutant>,
+    ) -> Option<Truncation> {
         let Fetchable { answer, entry, watermark } = fetched;
         let (end, known) = (self.disk.end(), self.disk.watermark);
-        let Some(Process { role: Role::Follower(epoch), told, .. }) = &mut self.process else {
-            return false;
-        };
-        let log = LogState::new(0, end, known);
-        match Follow::new(*epoch).answered(&answer, &log, &self.disk.epochs, now) {
+        let process = self.process.as_mut()?;
+        // A copy, so that the model has no states that differ only in their backoff.
+        let mut follower: Follow = process.replica.as_mut()?.fetching()?.clone();
+        match follower.answered(&answer, &LogState::new(0, end, known), &self.disk.epochs, now) {
             Step::Nothing => {}
             Step::Append => {
-                *told = watermark;
-                entry.into_iter().for_each(|entry| self.disk.append(entry));
-                self.disk.watermark = known.max(watermark.min(self.disk.end()));
+                (process.told, process.job) = (watermark, entry.map(LogJob::Write));
+                self.disk.watermark = known.max(watermark.min(end));
             }
             Step::Cut { to, is_committed } => {
-                self.disk.cut(index(to));
-                return is_committed;
+                let (leader_epoch, kind) = (follower.leader_epoch(), TruncationKind::Suffix);
+                self.step(
+                    Event::PlanTruncation(Truncation { leader_epoch, to, kind, is_committed }),
+                    mutant,
+                );
             }
             Step::StartAgain { .. } => unreachable!("all logs begin at 0"),
             Step::BeginBehind => unreachable!("there is no bucket"),
         }
-        false
+        self.planned_truncation()
     }
 
     /// Who should be in sync, if it leads and that is news.
     pub(crate) fn propose(&mut self, now: Now) -> Option<Proposal> {
         let end = self.disk.end();
-        match &mut self.process.as_mut()?.role {
-            Role::Leader(progress) => progress.proposal(end, now, LAG_MAX, &|_| true),
-            Role::Waiting | Role::Follower(_) => None,
-        }
+        self.process.as_mut()?.replica.as_mut()?.progress_mut()?.proposal(
+            end,
+            now,
+            LAG_MAX,
+            &|_| true,
+        )
     }
 
     /// The controller's answer to its proposal, or that there is none.
     pub(crate) fn told(&mut self, taken: Option<bool>, now: Now, mutant: Option<Mutant>) {
         let end = self.disk.end();
-        let Some(Process { role: Role::Leader(progress), .. }) = &mut self.process else { return };
+        let Some(progress) =
+            self.process.as_mut().and_then(|it| it.replica.as_mut()?.progress_mut())
+        else {
+            return;
+        };
         let before = progress.clone();
         match taken {
             Some(taken) => progress.answered(taken),

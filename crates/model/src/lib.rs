@@ -1,6 +1,6 @@
 //! The replication protocol of one partition on three brokers, with every order of events searched.
 //!
-//! The rules are the engine's own code: [`Progress`](engine::replication::leader::Progress),
+//! The rules are the engine's own code: [`Replica`](engine::replication::replica::Replica), [`Progress`](engine::replication::leader::Progress),
 //! [`Follow`](engine::replication::follower::Follow), [`Epochs`](engine::log::Epochs) and
 //! [`Controller`](engine::metadata::Controller) decide here as they do in a broker. What is modelled is the
 //! world around them: processes, machines and disks that fail, metadata that are followed late, proposals
@@ -10,7 +10,7 @@
 //! | Action | stands for |
 //! | --- | --- |
 //! | `Produce` | `broker/src/replica_manager/mod.rs` (`append`): leads, and enough are in sync |
-//! | `Copy`, `Delay`, `Arrive`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/replica.rs` |
+//! | `Copy`, `Delay`, `Arrive`, `Flush` | `broker/src/replication/fetcher.rs`, `api/data/fetch.rs`, `partition/` |
 //! | `Follow` | `broker/src/replica_manager/apply_metadata.rs`: the newest state, any time after it was made |
 //! | `Propose`, `Decide`, `GiveUp` | `broker/src/replication/isr.rs`, `engine/metadata/partitions/alter_partition.rs` |
 //! | `Start` | `broker/src/previous_broker_epoch.rs`, `controller_client/broker_lifecycle.rs` (`join`), `engine/metadata/brokers.rs` |

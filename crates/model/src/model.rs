@@ -51,6 +51,9 @@ impl Replication {
             if node.fetch(durability, self.mutant).is_some() {
                 actions.push(Action::Copy(at));
             }
+            if node.has_job() {
+                actions.push(Action::AdvanceJob(at));
+            }
             let is_asking = state.asked.iter().any(|it| it.is_awaited && it.leader == node.id);
             if node.leads().is_some() && !is_asking {
                 actions.push(Action::Propose(at));
@@ -81,6 +84,9 @@ impl Replication {
             if left.late_fetches > 0 && node.fetch(self.scenario.durability, self.mutant).is_some()
             {
                 actions.push(Action::Delay(at));
+            }
+            if left.slow_jobs > 0 && node.fetch(self.scenario.durability, self.mutant).is_some() {
+                actions.push(Action::FetchSlowly(at));
             }
             if left.kills > 0 {
                 actions.push(Action::Kill(at));

@@ -2,8 +2,8 @@
 //! without it.
 
 use crate::properties::{
-    COPIED, FLUSHED_SURVIVES, HEALS, LOGS_MATCH, ONE_LEADER, PREFIXES_AGREE, SURVIVES, UNCUT,
-    WATERMARK,
+    COPIED, FLUSHED_SURVIVES, HEALS, LOGS_MATCH, ONE_LEADER, PREFIXES_AGREE, STABLE_END, SURVIVES,
+    UNCUT, WATERMARK,
 };
 
 /// A broken rule.
@@ -55,11 +55,13 @@ pub enum Mutant {
     NeverGrows,
     /// A machine loses power before the one that did last is back: more than is promised.
     TwoMachinesAtOnce,
+    /// A replica starts to lead while a write from its time as a follower is still running.
+    IgnoresRunningWrite,
 }
 
 impl Mutant {
     /// All of them, each with the property that catches it and the scenario in which it does.
-    pub const ALL: [(Mutant, &str, &str); 23] = [
+    pub const ALL: [(Mutant, &str, &str); 24] = [
         (Mutant::ForgetsTheBoot, SURVIVES, "two power losses"),
         (Mutant::IgnoresBrokerEpochs, SURVIVES, "a lost disk, a late proposal"),
         (Mutant::IgnoresPartitionEpochs, SURVIVES, "a lag, a late proposal"),
@@ -82,6 +84,7 @@ impl Mutant {
         (Mutant::ForgetsTheOldLeader, WATERMARK, "a stop, an election"),
         (Mutant::TellsEarly, WATERMARK, "two records, a kill"),
         (Mutant::NeverGrows, HEALS, "a lag, a late proposal"),
+        (Mutant::IgnoresRunningWrite, STABLE_END, "two kills, a slow job"),
         (Mutant::TwoMachinesAtOnce, SURVIVES, "two power losses"),
     ];
 }

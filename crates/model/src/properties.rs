@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use engine::{LeaderEpoch, Offset};
 use stateright::Property;
 
-use crate::broker::{Entry, MIN_ISR, Node, index};
+use crate::broker::{Entry, LogJob, MIN_ISR, Node, index};
 use crate::model::Replication;
 use crate::scenario::Budget;
 use crate::state::{BROKERS, State};
@@ -28,6 +28,8 @@ pub const WATERMARK: &str = "the watermark does not go back";
 pub const ONE_LEADER: &str = "one leader acknowledges in an epoch";
 /// When nothing is left to do, somebody leads, all are in sync, and all producers were answered.
 pub const HEALS: &str = "everything heals";
+/// Only a leader's own appends change the end of its log.
+pub const STABLE_END: &str = "no job of an earlier role runs on a leader's log";
 
 pub(crate) fn all() -> Vec<Property<Replication>> {
     vec![
@@ -58,6 +60,15 @@ pub(crate) fn all() -> Vec<Property<Replication>> {
         }),
         Property::always(ONE_LEADER, |_, state: &State| {
             state.past.ackers.windows(2).all(|pair| pair[0].0 != pair[1].0)
+        }),
+        Property::always(STABLE_END, |_, state: &State| {
+            state.nodes.iter().all(|node| node.leads().is_none() || !node.has_job())
+        }),
+        Property::sometimes("a replica is elected during a write", |_, state| {
+            matches!(job_of_elected(state), Some(LogJob::Write(_)))
+        }),
+        Property::sometimes("a replica is elected during a truncation", |_, state| {
+            matches!(job_of_elected(state), Some(LogJob::Truncate(_)))
         }),
         Property::always(HEALS, |model, state| is_whole(state) || !model.is_at_rest(state)),
         Property::sometimes("somebody else leads, after an acknowledgement", |_, state: &State| {
@@ -98,6 +109,14 @@ fn survives(state: &State, records: &[(Offset, Entry)]) -> bool {
     let leader = state.leader().filter(|node| node.knows_watermark());
     let mut who = standing.filter(|node| !node.is_suspect).chain(leader);
     who.all(|node| records.iter().all(|(offset, entry)| node.disk.get(*offset) == Some(entry)))
+}
+
+/// The job that keeps a replica from leading although it knows that it was elected.
+fn job_of_elected(state: &State) -> Option<LogJob> {
+    state.nodes.iter().find_map(|node| {
+        let process = node.process.as_ref()?;
+        process.job.filter(|_| process.place.as_ref().is_some_and(|it| it.leader == Some(node.id)))
+    })
 }
 
 fn logs_match(state: &State) -> bool {

@@ -38,6 +38,8 @@ pub struct Budget {
     pub moves: u8,
     /// Fetches that arrive late, and whose answers nobody waits for.
     pub late_fetches: u8,
+    /// Writes and truncations of followers during which other events can occur.
+    pub slow_jobs: u8,
 }
 
 /// A space of histories.
@@ -75,6 +77,7 @@ const CALM: Budget = Budget {
     elections: 0,
     moves: 0,
     late_fetches: 0,
+    slow_jobs: 0,
 };
 
 const fn scenario(name: &'static str, in_sync: usize, budget: Budget) -> Scenario {
@@ -85,6 +88,7 @@ const fn scenario(name: &'static str, in_sync: usize, budget: Budget) -> Scenari
 pub const SCENARIOS: &[Scenario] = &[
     scenario("two records, a kill", 2, Budget { records: 2, kills: 1, ..CALM }),
     scenario("two kills", 2, Budget { kills: 2, ..CALM }),
+    scenario("two kills, a slow job", 2, Budget { kills: 2, slow_jobs: 1, ..CALM }),
     scenario("two power losses", 2, Budget { power_losses: 2, ..CALM }),
     Scenario {
         durability: Durability::Fsync,

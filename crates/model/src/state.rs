@@ -68,6 +68,10 @@ pub enum Action {
     Produce(usize),
     /// A follower asks for a record, gets it and writes it.
     Copy(usize),
+    /// A follower fetches, and the resulting write or truncation takes time.
+    FetchSlowly(usize),
+    /// That job starts or ends.
+    AdvanceJob(usize),
     /// A follower's Fetch is late.
     Delay(usize),
     /// It arrives.

@@ -20,7 +20,17 @@ impl Replication {
                 let is_taken = state.node_mut(at).produce(value, self.mutant);
                 state.left.records -= u8::from(is_taken);
             }
-            Action::Copy(at) => self.copy(state, at),
+            Action::Copy(at) => {
+                self.copy(state, at);
+                while state.nodes[at].has_job() {
+                    state.node_mut(at).advance_job(self.mutant);
+                }
+            }
+            Action::FetchSlowly(at) => {
+                self.copy(state, at);
+                state.left.slow_jobs -= u8::from(state.nodes[at].has_job());
+            }
+            Action::AdvanceJob(at) => state.node_mut(at).advance_job(self.mutant),
             Action::Delay(at) => {
                 state.left.late_fetches -= 1;
                 state.late.extend(state.nodes[at].fetch(self.scenario.durability, self.mutant));
@@ -121,9 +131,10 @@ impl Replication {
         // What this very request has let move is in its answer.
         self.acknowledge(state);
         answer.watermark = state.node(leader).disk.watermark;
-        let before = state.nodes[from].disk.end();
-        state.past.was_committed_cut |= state.node_mut(from).take(answer, now);
-        state.past.was_cut |= state.nodes[from].disk.end() < before;
+        if let Some(plan) = state.node_mut(from).take(answer, now, self.mutant) {
+            state.past.was_cut = true;
+            state.past.was_committed_cut |= plan.is_committed;
+        }
     }
 
     /// `broker/src/replication/isr.rs`.
