@@ -44,6 +44,8 @@ use self::follower::LeaderOffsets;
 use self::wait::Uncommitted;
 use crate::ids::PartitionId;
 
+#[cfg(test)]
+pub(crate) use self::append::Appended;
 pub(crate) use self::append::{Acks, AppendOutcome, FlushWanted};
 pub(crate) use self::dirty_partitions::{DirtyPartitions, Followers};
 pub(crate) use self::error::{Missing, Refused};
