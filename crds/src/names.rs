@@ -124,14 +124,7 @@ impl NamespaceGrant {
 
 /// Every name that a resource mentions, with its field.
 pub fn mentioned(resource: &Resource) -> Vec<(&'static NameField, String)> {
-    let spec = match resource {
-        Resource::Cluster(_) => return Vec::new(),
-        Resource::Topic(it) => serde_json::to_value(&it.spec),
-        Resource::ConsumerGroup(it) => serde_json::to_value(&it.spec),
-        Resource::User(it) => serde_json::to_value(&it.spec),
-        Resource::Schema(it) => serde_json::to_value(&it.spec),
-    };
-    let spec = spec.expect("a spec is made of strings, numbers and maps");
+    let spec = resource.spec_json();
     let mut all = Vec::new();
     for field in FIELDS.iter().filter(|it| it.kind == resource.kind()) {
         let mut names = Vec::new();

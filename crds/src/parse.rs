@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::LazyLock;
 
 use serde::de::{DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, de};
@@ -19,7 +18,7 @@ use serde_saphyr::Spanned;
 
 use crate::rules::{Declared, FieldError, broken_rules};
 use crate::schema::{self, field_path, item_path, nearest};
-use crate::{API_VERSION, Cluster, ConsumerGroup, GROUP, Kind, Resource, Schema, Topic, User};
+use crate::{API_VERSION, GROUP, Kind, Resource};
 
 /// The most YAML documents in one text.
 const DOCUMENTS_MAX: usize = 20_000;
@@ -263,21 +262,7 @@ fn place(places: &Places, path: &str) -> (u64, u64) {
 }
 
 fn resource(value: &Value) -> Result<Resource, Vec<FieldError>> {
-    static CLUSTER: LazyLock<Value> = LazyLock::new(schema::of::<Cluster>);
-    static USER: LazyLock<Value> = LazyLock::new(schema::of::<User>);
-    static SCHEMA: LazyLock<Value> = LazyLock::new(schema::of::<Schema>);
-    static TOPIC: LazyLock<Value> = LazyLock::new(schema::of::<Topic>);
-    static CONSUMER_GROUP: LazyLock<Value> = LazyLock::new(schema::of::<ConsumerGroup>);
-    match kind(value).map_err(|error| vec![error])? {
-        Kind::Cluster => {
-            typed::<Cluster>(&CLUSTER, value).map(|it| Resource::Cluster(Box::new(it)))
-        }
-        Kind::Topic => typed::<Topic>(&TOPIC, value).map(|it| Resource::Topic(Box::new(it))),
-        Kind::User => typed::<User>(&USER, value).map(|it| Resource::User(Box::new(it))),
-        Kind::Schema => typed::<Schema>(&SCHEMA, value).map(|it| Resource::Schema(Box::new(it))),
-        Kind::ConsumerGroup => typed::<ConsumerGroup>(&CONSUMER_GROUP, value)
-            .map(|it| Resource::ConsumerGroup(Box::new(it))),
-    }
+    kind(value).map_err(|error| vec![error])?.parse(value)
 }
 
 fn kind(value: &Value) -> Result<Kind, FieldError> {
@@ -286,7 +271,7 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
             .hint("begin with apiVersion: klamm.io/v1alpha1 and kind: Topic"));
     };
     let text = |key: &str| object.get(key).and_then(Value::as_str);
-    let kinds = "Cluster, Topic, ConsumerGroup, User, Schema";
+    let kinds = Kind::ALL.map(Kind::as_str).join(", ");
     let Some(name) = text("kind") else {
         return Err(FieldError::new("kind", "is required").hint(format!("one of {kinds}")));
     };
@@ -313,7 +298,7 @@ fn kind(value: &Value) -> Result<Kind, FieldError> {
     })
 }
 
-fn typed<T>(schema: &Value, value: &Value) -> Result<T, Vec<FieldError>>
+pub(crate) fn typed<T>(schema: &Value, value: &Value) -> Result<T, Vec<FieldError>>
 where
     T: Declared + DeserializeOwned,
 {

@@ -1,42 +1,191 @@
-//! Any of the kinds, and the key that names one.
+//! The list of resource kinds, the operations that work on any of them, and the key that names a resource.
 
 use std::fmt;
+use std::sync::LazyLock;
 
-use kube::Resource as _;
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::core::ObjectMeta;
+use kube::{CustomResourceExt as _, Resource as _};
+use serde_json::Value;
 
-use crate::{Cluster, Condition, ConsumerGroup, Schema, Topic, User};
+use crate::kinds::ResourceType;
+use crate::{Cluster, ClusterRef, Condition, ConsumerGroup, FieldError, Schema, Topic, User};
 
-/// The kinds, in the order in which they are reconciled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
-    /// Brokers.
-    Cluster,
-    /// One Kafka topic.
-    Topic,
-    /// A window onto a consumer group.
-    ConsumerGroup,
-    /// One principal.
-    User,
-    /// A subject of the schema registry.
-    Schema,
+/// Defines [`Kind`] and [`Resource`], with every operation that needs a case for each kind.
+macro_rules! resource_kinds {
+    ($($(#[$doc:meta])* $kind:ident => $plural:literal,)+) => {
+        /// The kinds, in the order in which they are reconciled.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Kind { $($(#[$doc])* $kind,)+ }
+
+        /// A resource of any kind.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Resource { $($(#[$doc])* $kind(Box<$kind>),)+ }
+
+        impl Kind {
+            /// All kinds.
+            pub const ALL: [Self; [$($plural),+].len()] = [$(Self::$kind),+];
+
+            /// The value of a document's `kind`.
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$kind => stringify!($kind),)+ }
+            }
+
+            /// The name of the resource in API paths.
+            pub fn plural(self) -> &'static str {
+                match self { $(Self::$kind => $plural,)+ }
+            }
+
+            /// What resources of this kind manage, as messages name it.
+            pub fn noun(self) -> &'static str {
+                match self { $(Self::$kind => $kind::NOUN,)+ }
+            }
+
+            pub(crate) fn crd(self) -> CustomResourceDefinition {
+                match self { $(Self::$kind => $kind::crd(),)+ }
+            }
+
+            /// The name and the meaning of each condition reason.
+            pub(crate) fn reasons(self) -> Vec<(&'static str, &'static str)> {
+                match self { $(Self::$kind => $kind::reasons(),)+ }
+            }
+
+            /// The validation rules, as a Markdown list.
+            pub(crate) fn describe_rules(self) -> String {
+                match self { $(Self::$kind => crate::yaml::rules::<$kind>(),)+ }
+            }
+
+            /// Validates and reads a document that a user wrote.
+            pub(crate) fn parse(self, document: &Value) -> Result<Resource, Vec<FieldError>> {
+                match self {
+                    $(Self::$kind => {
+                        static SCHEMA: LazyLock<Value> = LazyLock::new(crate::schema::of::<$kind>);
+                        crate::parse::typed(&SCHEMA, document).map(|it| Resource::$kind(Box::new(it)))
+                    })+
+                }
+            }
+        }
+
+        impl Resource {
+            /// Reads a stored resource, without validating it.
+            ///
+            /// # Errors
+            /// The value does not have the fields of `kind`.
+            pub fn from_json(kind: Kind, value: Value) -> serde_json::Result<Self> {
+                match kind { $(Kind::$kind => serde_json::from_value(value).map(Self::$kind),)+ }
+            }
+
+            /// The whole resource as JSON.
+            pub fn to_json(&self) -> Value {
+                match self { $(Self::$kind(it) => json(it),)+ }
+            }
+
+            /// The spec as JSON.
+            pub fn spec_json(&self) -> Value {
+                match self { $(Self::$kind(it) => json(&it.spec),)+ }
+            }
+
+            /// The status as JSON; `null` if there is none.
+            pub fn status_json(&self) -> Value {
+                match self { $(Self::$kind(it) => json(&it.status),)+ }
+            }
+
+            /// The resource's kind.
+            pub fn kind(&self) -> Kind {
+                match self { $(Self::$kind(_) => Kind::$kind,)+ }
+            }
+
+            /// The resource's metadata.
+            pub fn meta(&self) -> &ObjectMeta {
+                match self { $(Self::$kind(it) => it.meta(),)+ }
+            }
+
+            /// Like [`Self::meta`], for updates.
+            pub fn meta_mut(&mut self) -> &mut ObjectMeta {
+                match self { $(Self::$kind(it) => it.meta_mut(),)+ }
+            }
+
+            /// The reference that an Event uses for this resource.
+            pub fn object_ref(&self) -> ObjectReference {
+                match self { $(Self::$kind(it) => it.object_ref(&()),)+ }
+            }
+
+            /// The conditions in the status; empty if there is no status.
+            pub fn conditions(&self) -> &[Condition] {
+                match self {
+                    $(Self::$kind(it) => it.status.as_ref().map_or(&[], |it| &it.conditions),)+
+                }
+            }
+
+            /// Like [`Self::conditions`], for updates. Creates the status if there is none.
+            pub fn conditions_mut(&mut self) -> &mut Vec<Condition> {
+                match self {
+                    $(Self::$kind(it) => &mut it.status.get_or_insert_default().conditions,)+
+                }
+            }
+
+            /// Whether two resources have the same kind and spec.
+            pub fn same_spec(&self, other: &Self) -> bool {
+                match (self, other) {
+                    $((Self::$kind(a), Self::$kind(b)) => a.spec == b.spec,)+
+                    _ => false,
+                }
+            }
+
+            /// Takes the status of another resource of the same kind.
+            pub fn copy_status(&mut self, from: &Self) {
+                match (self, from) {
+                    $((Self::$kind(to), Self::$kind(from)) => to.status.clone_from(&from.status),)+
+                    _ => {}
+                }
+            }
+
+            /// Checks this resource as an update of `old`, as an API server would.
+            pub fn validate_update(&self, old: &Self) -> Vec<FieldError> {
+                match (old, self) {
+                    $((Self::$kind(old), Self::$kind(new)) => crate::validate(Some(&**old), &**new),)+
+                    _ => Vec::new(),
+                }
+            }
+
+            /// The questions that each kind answers in its own way.
+            pub fn policy(&self) -> &dyn crate::ResourcePolicy {
+                match self { $(Self::$kind(it) => &**it,)+ }
+            }
+        }
+    };
 }
 
-impl Kind {
-    /// All kinds.
-    pub const ALL: [Self; 5] =
-        [Self::Cluster, Self::Topic, Self::ConsumerGroup, Self::User, Self::Schema];
+// To add a kind, list it here and implement the traits in `kinds.rs`. The compiler then asks for its reconciler and for
+// its columns in `klamm get`.
+resource_kinds! {
+    /// A cluster of brokers.
+    Cluster => "clusters",
+    /// A Kafka topic.
+    Topic => "topics",
+    /// A consumer group's lag and offset resets.
+    ConsumerGroup => "consumergroups",
+    /// A principal with its credentials, ACLs and quotas.
+    User => "users",
+    /// A subject of the schema registry.
+    Schema => "schemas",
+}
 
-    /// The word in a document's `kind`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Cluster => "Cluster",
-            Self::Topic => "Topic",
-            Self::User => "User",
-            Self::Schema => "Schema",
-            Self::ConsumerGroup => "ConsumerGroup",
-        }
+impl Resource {
+    /// The resource's key.
+    pub fn key(&self) -> Key {
+        key(self.kind(), self.meta())
     }
+
+    /// The key of the Cluster that the resource belongs to. A Cluster belongs to itself.
+    pub fn cluster_key(&self) -> Key {
+        self.policy().cluster_ref().map_or_else(|| self.key(), |it| cluster_key(it, self.meta()))
+    }
+}
+
+fn json(value: &impl serde::Serialize) -> Value {
+    serde_json::to_value(value).expect("a resource is made of strings, numbers and maps")
 }
 
 impl fmt::Display for Kind {
@@ -63,108 +212,21 @@ impl fmt::Display for Key {
     }
 }
 
-/// Any of the kinds.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Resource {
-    /// Brokers.
-    Cluster(Box<Cluster>),
-    /// One Kafka topic.
-    Topic(Box<Topic>),
-    /// A window onto a consumer group.
-    ConsumerGroup(Box<ConsumerGroup>),
-    /// One principal.
-    User(Box<User>),
-    /// A Schema.
-    Schema(Box<Schema>),
-}
-
-impl Resource {
-    /// What names it.
-    pub fn key(&self) -> Key {
-        key(self.kind(), self.meta())
-    }
-
-    /// Its kind.
-    pub fn kind(&self) -> Kind {
-        match self {
-            Self::Cluster(_) => Kind::Cluster,
-            Self::Topic(_) => Kind::Topic,
-            Self::User(_) => Kind::User,
-            Self::Schema(_) => Kind::Schema,
-            Self::ConsumerGroup(_) => Kind::ConsumerGroup,
-        }
-    }
-
-    /// Its metadata.
-    pub fn meta(&self) -> &ObjectMeta {
-        match self {
-            Self::Cluster(it) => it.meta(),
-            Self::Topic(it) => it.meta(),
-            Self::User(it) => it.meta(),
-            Self::Schema(it) => it.meta(),
-            Self::ConsumerGroup(it) => it.meta(),
-        }
-    }
-
-    /// Its metadata, to be changed.
-    pub fn meta_mut(&mut self) -> &mut ObjectMeta {
-        match self {
-            Self::Cluster(it) => it.meta_mut(),
-            Self::Topic(it) => it.meta_mut(),
-            Self::User(it) => it.meta_mut(),
-            Self::Schema(it) => it.meta_mut(),
-            Self::ConsumerGroup(it) => it.meta_mut(),
-        }
-    }
-
-    /// What is claimed about it; nothing where nothing was said yet.
-    pub fn conditions(&self) -> &[Condition] {
-        let conditions = match self {
-            Self::Cluster(it) => it.status.as_ref().map(|status| &status.conditions),
-            Self::Topic(it) => it.status.as_ref().map(|status| &status.conditions),
-            Self::User(it) => it.status.as_ref().map(|status| &status.conditions),
-            Self::Schema(it) => it.status.as_ref().map(|status| &status.conditions),
-            Self::ConsumerGroup(it) => it.status.as_ref().map(|status| &status.conditions),
-        };
-        conditions.map(Vec::as_slice).unwrap_or_default()
-    }
-
-    /// Its `spec.deletionProtection`. `None` if it leaves that to its Cluster, or holds no data.
-    pub fn deletion_protection(&self) -> Option<bool> {
-        match self {
-            Self::Cluster(it) => Some(it.spec.deletion_protection),
-            Self::Topic(it) => it.spec.deletion_protection,
-            Self::ConsumerGroup(it) => it.spec.deletion_protection,
-            Self::Schema(it) => it.spec.deletion_protection,
-            Self::User(_) => None,
-        }
-    }
-
-    /// Whether two resources declare the same, whatever their metadata and status say.
-    pub fn same_spec(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Cluster(a), Self::Cluster(b)) => a.spec == b.spec,
-            (Self::Topic(a), Self::Topic(b)) => a.spec == b.spec,
-            (Self::User(a), Self::User(b)) => a.spec == b.spec,
-            (Self::Schema(a), Self::Schema(b)) => a.spec == b.spec,
-            (Self::ConsumerGroup(a), Self::ConsumerGroup(b)) => a.spec == b.spec,
-            (
-                Self::Cluster(_)
-                | Self::Topic(_)
-                | Self::ConsumerGroup(_)
-                | Self::User(_)
-                | Self::Schema(_),
-                _,
-            ) => false,
-        }
-    }
-}
-
 /// The key of a resource of `kind` with this metadata.
 pub fn key(kind: Kind, meta: &ObjectMeta) -> Key {
     Key {
         kind,
         namespace: meta.namespace.clone().unwrap_or_else(|| "default".to_owned()),
         name: meta.name.clone().unwrap_or_default(),
+    }
+}
+
+/// The key of the Cluster that `reference` names in a resource with this metadata.
+pub fn cluster_key(reference: &ClusterRef, meta: &ObjectMeta) -> Key {
+    let own = key(Kind::Cluster, meta).namespace;
+    Key {
+        kind: Kind::Cluster,
+        namespace: reference.namespace.clone().unwrap_or(own),
+        name: reference.name.clone(),
     }
 }

@@ -2,15 +2,10 @@
 
 use std::fmt::Write;
 
-use kube::CustomResourceExt;
 use serde_json::{Map, Number, Value};
 
-use crate::cluster::ClusterReason;
-use crate::consumer_group::GroupReason;
-use crate::registry::SchemaReason;
-use crate::topic::TopicReason;
-use crate::user::UserReason;
-use crate::{API_VERSION, Cluster, ConsumerGroup, Schema, Topic, User};
+use crate::API_VERSION;
+use crate::Kind;
 
 /// Kubernetes' client-side apply keeps a copy of the object in an annotation of at most 256 KiB; half of
 /// that is our limit for one CRD.
@@ -21,7 +16,8 @@ pub(crate) const GENERATED: &str =
 
 /// Every CRD, as a JSON value.
 pub fn definitions() -> Vec<Value> {
-    [Cluster::crd(), Topic::crd(), ConsumerGroup::crd(), User::crd(), Schema::crd()]
+    Kind::ALL
+        .map(Kind::crd)
         .into_iter()
         .map(|crd| {
             let mut crd =
@@ -74,32 +70,18 @@ pub fn yaml() -> Vec<(String, String)> {
 pub fn reference() -> String {
     let mut page = format!(
         "# Resources\n\n\
-         Every field of `Cluster`, `Topic`, `ConsumerGroup`, `User` and `Schema` (`{API_VERSION}`). Generated from \
+         Every field of every kind (`{API_VERSION}`). Generated from \
          `crds/src`;\nrefresh with `KLAMM_UPDATE=1 cargo test -p crds --test generated`.\n\n\
          Sizes are numbers of bytes or strings such as `10Gi` or `500M`; durations are strings such as `7d` or \
          `1h30m`.\n"
     );
-    let reasons = [
-        ClusterReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect::<Vec<_>>(),
-        TopicReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
-        GroupReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
-        UserReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
-        SchemaReason::ALL.iter().map(|it| (it.as_str(), it.meaning())).collect(),
-    ];
-    let rules = [
-        rules::<Cluster>(),
-        rules::<Topic>(),
-        rules::<ConsumerGroup>(),
-        rules::<User>(),
-        rules::<Schema>(),
-    ];
-    for ((crd, reasons), rules) in definitions().iter().zip(reasons).zip(rules) {
-        kind(&mut page, crd, &reasons, &rules);
+    for (crd, of) in definitions().iter().zip(Kind::ALL) {
+        kind(&mut page, crd, &of.reasons(), &of.describe_rules());
     }
     page
 }
 
-fn rules<T: crate::rules::Declared>() -> String {
+pub(crate) fn rules<T: crate::rules::Declared>() -> String {
     T::rules().iter().map(|rule| format!("- `spec{}` {}\n", rule.field, rule.message)).collect()
 }
 

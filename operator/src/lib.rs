@@ -9,20 +9,23 @@
 //!                          observe ─▶ plan ─▶ apply ─▶ status ─▶ Platform::write_status
 //! ```
 //!
-//! What it is not: but for [`platform::kubernetes`] it runs no task and owns no clock. `klamm up` and
-//! [`platform::kubernetes::run()`] call [`Reconciler`] when something changed or its time has come. Kubernetes and a
+//! What it is not: but for [`kubernetes`] it runs no task and owns no clock. `klamm up` and
+//! [`kubernetes::run()`] call [`Reconciler`] when something changed or its time has come. Kubernetes and a
 //! laptop differ only behind [`Platform`].
 
 pub mod cluster;
 pub mod consumer_group;
 pub mod kafka;
+pub mod kubernetes;
 pub mod now;
 pub mod platform;
+mod platform_error;
 pub mod reconcile;
 mod schema;
 pub mod security;
 pub mod tenancy;
 pub mod topic;
+mod topic_settings;
 mod user;
 
 pub use kafka::{Admin, AdminError};

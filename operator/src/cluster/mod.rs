@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::cluster::ClusterReason;
-use crds::{ClusterRef, Key, Kind};
-use kube::core::ObjectMeta;
 
 use crate::kafka::{AdminError, ClusterFacts, Standing};
 use crate::platform::{Limits, Running, RunningNode};
@@ -154,14 +152,4 @@ pub struct Outcome {
     pub blocked: Option<String>,
     /// What nodes still hold that are to go.
     pub left: Option<String>,
-}
-
-/// The key of the Cluster that `reference` names in a resource with this metadata.
-pub fn cluster_key(reference: &ClusterRef, meta: &ObjectMeta) -> Key {
-    let own = crds::resource::key(Kind::Cluster, meta).namespace;
-    Key {
-        kind: Kind::Cluster,
-        namespace: reference.namespace.clone().unwrap_or(own),
-        name: reference.name.clone(),
-    }
 }

@@ -1,10 +1,10 @@
 //! Carries out the steps of a ConsumerGroup's plan, one by one, up to the first that fails.
 
 use crds::consumer_group::GroupReason;
+use crds::resource::cluster_key;
 use crds::{ConsumerGroup, Key, Kind};
 
 use super::{Failure, Outcome, Plan, Refused, Step};
-use crate::cluster::cluster_key;
 use crate::kafka::{Admin, AdminError, Refusal};
 use crate::platform::Platform;
 

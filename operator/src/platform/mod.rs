@@ -1,11 +1,9 @@
 //! What differs between Kubernetes and a laptop, and nothing else.
 //!
-//! On Kubernetes ([`kubernetes`]) resources come from watches, brokers run in StatefulSets, a status is a patch. On a
+//! On Kubernetes ([`crate::kubernetes`]) resources come from watches, brokers run in StatefulSets, a status is a patch. On a
 //! laptop (`cli/src/up`) resources come from files, brokers run in this process, a status is a line on
 //! the screen and a file in the data directory. The planners do not know which.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,17 +11,14 @@ use crds::cluster::ListenerStatus;
 use crds::{Cluster, Key, Resource};
 
 use crate::kafka::{Admin, AdminError};
-use crate::reconcile::Next;
 use crate::security::SecurityPlatform;
 
-pub mod kubernetes;
 mod resources;
 
+pub(crate) use resources::ResourceMap;
 pub use resources::Resources;
-pub(crate) use resources::{ResourceMap, cluster_of};
 
-/// What [`Platform`] gives back for work that takes time.
-pub type Working<'a, T> = Pin<Box<dyn Future<Output = Result<T, PlatformError>> + 'a>>;
+pub use crate::platform_error::{PlatformError, Working};
 
 /// Where resources come from, where brokers run, and where a status goes. What is about single nodes is asked only where
 /// they are pods ([`Running::nodes`]).
@@ -282,20 +277,6 @@ impl BrokerFailure {
     }
 }
 
-/// Why the platform did not do what was asked. It is tried again.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlatformError {
-    /// A right is missing.
-    #[error("{0}")]
-    Forbidden(String),
-    /// What is declared cannot be had here: a name is somebody else's, or a value is refused.
-    #[error("{0}")]
-    Invalid(String),
-    /// Anything else.
-    #[error("{0}")]
-    Failed(String),
-}
-
 /// Something that a person may want to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -307,4 +288,26 @@ pub struct Event {
     pub reason: String,
     /// In a sentence.
     pub message: String,
+}
+
+/// How a resource came out of a look at it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Next {
+    /// As declared, or refused until something changes.
+    Settled,
+    /// On its way.
+    Soon,
+    /// A step failed, or the brokers do not answer.
+    Retry,
+}
+
+impl Next {
+    /// How metrics name it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Settled => "settled",
+            Self::Soon => "soon",
+            Self::Retry => "retry",
+        }
+    }
 }

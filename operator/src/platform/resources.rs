@@ -6,9 +6,6 @@ use std::rc::Rc;
 use crds::{Cluster, Key, Kind, Resource, Schema, User};
 use imbl::OrdMap;
 
-use crate::cluster::cluster_key;
-use crate::tenancy::claim;
-
 /// Resources by key. Copies share memory, and comparing two of them skips what they share.
 pub(crate) type ResourceMap = OrdMap<Key, Rc<Resource>>;
 
@@ -26,9 +23,9 @@ impl Resources {
     /// Puts a resource in, in the place of the one with its key.
     pub fn put(&mut self, resource: Resource) {
         let (key, resource) = (resource.key(), Rc::new(resource));
-        let (cluster, claim) = (cluster_of(&resource), wanted(&resource));
+        let (cluster, claim) = (resource.cluster_key(), wanted(&resource));
         let old = self.all.get(&key);
-        if old.is_none_or(|old| cluster_of(old) != cluster || wanted(old) != claim) {
+        if old.is_none_or(|old| old.cluster_key() != cluster || wanted(old) != claim) {
             self.take(&key);
             if let Some(claim) = claim {
                 self.by_claim.entry(claim).or_default().insert(key.clone());
@@ -41,7 +38,7 @@ impl Resources {
     /// Takes the resource with this key out.
     pub fn take(&mut self, key: &Key) -> Option<Rc<Resource>> {
         let old = self.all.remove(key)?;
-        let cluster = cluster_of(&old);
+        let cluster = old.cluster_key();
         if let Some(members) = self.by_cluster.get_mut(&cluster) {
             members.remove(key);
             if members.is_empty() {
@@ -76,13 +73,7 @@ impl Resources {
     pub fn cluster(&self, key: &Key) -> Option<&Cluster> {
         match self.all.get(key).map(Rc::as_ref) {
             Some(Resource::Cluster(cluster)) => Some(cluster),
-            Some(
-                Resource::Topic(_)
-                | Resource::ConsumerGroup(_)
-                | Resource::User(_)
-                | Resource::Schema(_),
-            )
-            | None => None,
+            _ => None,
         }
     }
 
@@ -112,10 +103,7 @@ impl Resources {
     pub fn users(&self, cluster: &Key) -> impl Iterator<Item = &User> {
         self.starting_at(cluster, Kind::User).filter_map(|resource| match resource {
             Resource::User(user) => Some(user.as_ref()),
-            Resource::Cluster(_)
-            | Resource::Topic(_)
-            | Resource::ConsumerGroup(_)
-            | Resource::Schema(_) => None,
+            _ => None,
         })
     }
 
@@ -158,19 +146,8 @@ impl FromIterator<Resource> for Resources {
     }
 }
 
-/// The key of the Cluster that a resource belongs to, its own if it is one.
-pub(crate) fn cluster_of(resource: &Resource) -> Key {
-    match resource {
-        Resource::Cluster(cluster) => crds::resource::key(Kind::Cluster, &cluster.metadata),
-        Resource::Topic(topic) => cluster_key(&topic.spec.cluster_ref, &topic.metadata),
-        Resource::User(user) => cluster_key(&user.spec.cluster_ref, &user.metadata),
-        Resource::Schema(schema) => cluster_key(&schema.spec.cluster_ref, &schema.metadata),
-        Resource::ConsumerGroup(group) => cluster_key(&group.spec.cluster_ref, &group.metadata),
-    }
-}
-
 fn wanted(resource: &Resource) -> Option<(Key, Kind, String)> {
-    Some((cluster_of(resource), resource.kind(), claim::name(resource)?))
+    Some((resource.cluster_key(), resource.kind(), resource.policy().managed_name()?))
 }
 
 #[cfg(test)]

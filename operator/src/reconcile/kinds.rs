@@ -1,4 +1,4 @@
-//! Everything that the scheduler needs to know about resource kinds. A new kind is added here.
+//! Everything that the scheduler needs to know about resource kinds.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -50,10 +50,7 @@ impl Changes {
     pub(super) fn may_affect(&self, resource: &Resource) -> bool {
         match resource {
             Resource::Topic(topic) => self.topics.is_about(topic),
-            Resource::Cluster(_)
-            | Resource::ConsumerGroup(_)
-            | Resource::User(_)
-            | Resource::Schema(_) => true,
+            _ => true,
         }
     }
 }
@@ -98,7 +95,7 @@ pub(super) async fn reconcile(
             tracing::warn!(resource = %resource.key(), %error, "cannot remove the finalizer");
             return Reconciled::RETRY;
         }
-        emit_retained(platform, crate::platform::cluster_of(resource), retention.message(resource));
+        emit_retained(platform, resource.cluster_key(), retention.message(resource));
         return Reconciled { next: Next::Settled, steps: 1, ..Reconciled::RETRY };
     }
     let parent = seen;

@@ -32,7 +32,8 @@ use futures_util::future::LocalBoxFuture;
 use self::kinds::{Changes, ParentState};
 use self::queue::{Queue, Schedule};
 use crate::now::Now;
-use crate::platform::{Platform, Resources, cluster_of};
+pub use crate::platform::Next;
+use crate::platform::{Platform, Resources};
 
 /// The first wait after a step failed; it doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
@@ -66,28 +67,6 @@ pub struct Reconciler {
     queue: Queue,
     /// By Cluster.
     changes: BTreeMap<Key, Changes>,
-}
-
-/// How a resource came out of a look at it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Next {
-    /// As declared, or refused until something changes.
-    Settled,
-    /// On its way.
-    Soon,
-    /// A step failed, or the brokers do not answer.
-    Retry,
-}
-
-impl Next {
-    /// How metrics name it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Settled => "settled",
-            Self::Soon => "soon",
-            Self::Retry => "retry",
-        }
-    }
 }
 
 /// The result of reconciling one resource.
@@ -150,7 +129,7 @@ impl Reconciler {
         pass.left = self.queue.backlog(now.tick);
         let looks = others.into_iter().map(|(key, mut schedule)| {
             let resource = &listed[&key];
-            let cluster = cluster_of(resource);
+            let cluster = resource.cluster_key();
             let (this, all, told) = (&*self, &all, seen.get(&cluster));
             async move {
                 let seen = told.map(|it| it.borrow().clone());
@@ -195,7 +174,7 @@ impl Reconciler {
 
     /// Whether what a resource is about may have changed, by what its brokers have said last.
     fn has_changes(&self, resource: &Resource) -> bool {
-        self.changes.get(&cluster_of(resource)).is_none_or(|changes| changes.may_affect(resource))
+        self.changes.get(&resource.cluster_key()).is_none_or(|changes| changes.may_affect(resource))
     }
 
     fn note(

@@ -8,7 +8,7 @@ use crds::{Key, Resource};
 use imbl::ordmap::DiffItem;
 
 use super::kinds::{self, Changes, ResourceState};
-use crate::platform::{ResourceMap, cluster_of};
+use crate::platform::ResourceMap;
 
 /// When a resource is due again, and what is remembered of it between passes.
 #[derive(Default)]
@@ -100,7 +100,8 @@ impl Queue {
 
     /// The Clusters of the first `limit` due dependents, and those that are due to be asked for changes.
     pub(super) fn clusters_due(&self, now: Duration, limit: usize) -> BTreeSet<Key> {
-        let named = due(&self.dependents, now).take(limit).map(|key| cluster_of(&self.listed[key]));
+        let named =
+            due(&self.dependents, now).take(limit).map(|key| self.listed[key].cluster_key());
         let resting = self.resting.iter().filter(|(_, it)| it.due <= now);
         named.chain(resting.map(|(cluster, _)| cluster.clone())).collect()
     }
@@ -130,7 +131,7 @@ impl Queue {
     pub(super) fn put(&mut self, key: Key, schedule: Schedule) {
         self.taken.remove(&key);
         if let Some(resource) = &schedule.at_rest {
-            let resting = self.resting.entry(cluster_of(resource)).or_default();
+            let resting = self.resting.entry(resource.cluster_key()).or_default();
             resting.due = schedule.due;
             for subject in kinds::subjects(resource) {
                 let keys =
@@ -158,7 +159,7 @@ impl Queue {
     }
 
     fn end_rest(&mut self, key: &Key, resource: &Resource) {
-        let cluster = cluster_of(resource);
+        let cluster = resource.cluster_key();
         let Some(Resting { by_subject, .. }) = self.resting.get_mut(&cluster) else { return };
         for subject in kinds::subjects(resource) {
             let Some(keys) = by_subject.get_mut(&subject) else { continue };

@@ -2,13 +2,14 @@
 
 use crds::conditions::{self, READY, RECONCILING, STALLED};
 use crds::registry::SchemaReason;
+use crds::resource::cluster_key;
 use crds::topic::CONFIG_LEFTOVER;
 use crds::{Condition, Kind, Resource, Schema, SchemaStatus};
 
 use super::kinds::ResourceState;
 use super::status::{emit_events, emit_retained, write_status};
 use super::{Next, Reconciled};
-use crate::cluster::{ClusterSeen, cluster_key};
+use crate::cluster::ClusterSeen;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 use crate::schema::{self, Plan, Problem};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crds::resource::cluster_key;
 use crds::user::UserReason;
 use crds::{Cluster, Kind, Resource, User, UserStatus};
 use serde_json::{Value, json};
@@ -9,10 +10,11 @@ use serde_json::{Value, json};
 use super::kinds::{ParentState, ResourceState};
 use super::status::{emit_events, write_status};
 use super::{Next, Reconciled};
-use crate::cluster::{ClusterSeen, cluster_key};
+use crate::cluster::ClusterSeen;
 use crate::now::Now;
 use crate::platform::{Platform, Resources};
 use crate::security::certificate::KeyPair;
+use crate::security::principal;
 use crate::security::{revocations, template};
 use crate::user::brokers::{self, StoredPassword};
 use crate::user::credential::{Credential, Credentials};
@@ -150,8 +152,8 @@ impl Work<'_> {
         let Credentials { user, cluster, .. } = self.credentials;
         let credential = self.credentials.ensure(&mut self.memory.undelivered, self.status).await;
         let admin = self.admin?;
-        if !brokers::is_supported(&admin).await? {
-            return Err(Problem::new(UserReason::UpgradeRequired, user::UPGRADE_REQUIRED));
+        if !principal::is_supported(&admin).await? {
+            return Err(Problem::new(UserReason::UpgradeRequired, principal::UPGRADE_REQUIRED));
         }
         let granted = brokers::set_access(&admin, cluster, user, &access).await;
         if let Some(Credential::Password(password)) = credential? {
@@ -166,8 +168,8 @@ impl Work<'_> {
         let user = self.credentials.user;
         self.credentials.revoke_certificates().await?;
         let admin = self.admin?;
-        if brokers::is_supported(&admin).await? {
-            brokers::remove(&admin, &user.into()).await?;
+        if principal::is_supported(&admin).await? {
+            principal::remove(&admin, &user.into()).await?;
         }
         *self.memory = UserState::default();
         (self.status.principal, self.status.not_after) = (None, None);

@@ -2,9 +2,10 @@
 
 use crds::Schema;
 use crds::registry::{SchemaDeletionPolicy, SchemaReason};
+use crds::resource::cluster_key;
 
 use super::Problem;
-use crate::cluster::{ClusterSeen, cluster_key};
+use crate::cluster::ClusterSeen;
 use crate::platform::Resources;
 use crate::tenancy::DenialReason;
 

@@ -7,7 +7,7 @@ use super::certificate::KeyPair;
 use super::ledger::Ledger;
 use super::secret::Data;
 use crate::now::rfc3339;
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 const CA_DAYS: i32 = 3650;
 const CERTIFICATE_DAYS: i32 = 365;

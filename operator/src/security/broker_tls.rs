@@ -9,7 +9,7 @@ use super::authority::Authority;
 use super::certificate::KeyPair;
 use super::secret::Data;
 use super::{Deployment, settings};
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 /// The common names of the certificates that the cluster CA issues.
 const BROKER_NAME: &str = "klamm-broker";

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Secret;
 use crate::now::rfc3339;
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 pub(crate) const DAY_MS: i64 = 86_400_000;
 /// Certificates are backdated for peers whose clocks are behind.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::KeyPair;
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 /// Keeps the ledger within the 1 MiB limit of a Secret.
 const ENTRIES_MAX: usize = 3000;

@@ -10,12 +10,13 @@ use std::rc::Rc;
 use crds::{Cluster, Key};
 
 use crate::kafka::AdminError;
-use crate::platform::Working;
+use crate::platform_error::Working;
 
 pub(crate) mod authority;
 mod broker_tls;
 pub(crate) mod certificate;
 pub(crate) mod ledger;
+pub(crate) mod principal;
 mod reconcile;
 mod report;
 pub(crate) mod revocations;

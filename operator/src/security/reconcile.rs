@@ -18,7 +18,7 @@ use super::{
     Active, BrokerReport, BrokerTls, Deployment, ReportError, Reports, SecurityPlatform, settings,
 };
 use crate::now::rfc3339;
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 const OVERLAP_DEFAULT_MS: i64 = 7 * DAY_MS;
 /// How long before its expiry a user's CA is reported.
@@ -418,11 +418,15 @@ impl<'a> Pass<'a> {
         } else {
             // Running clients would be denied if their ACLs did not exist yet.
             let is_supported = match self.platform.admin_client(&self.key) {
-                Ok(admin) => crate::user::is_supported(&admin).await.map_err(|it| it.to_string()),
+                Ok(admin) => {
+                    super::principal::is_supported(&admin).await.map_err(|it| it.to_string())
+                }
                 Err(error) => Err(error.to_string()),
             };
             if is_supported == Ok(false) {
-                self.outcome.deferred.push(format!("{TITLE}: {}", crate::user::UPGRADE_REQUIRED));
+                self.outcome
+                    .deferred
+                    .push(format!("{TITLE}: {}", super::principal::UPGRADE_REQUIRED));
                 return Ok(tls.authorizer);
             }
             let awaited = self.users.iter().find(|user| is_awaited(user));

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use super::SecurityPlatform;
 use super::authority::Authority;
 use super::ledger::Ledger;
+use super::principal::{self, Identity};
 use super::secret::{Data, OwnedSecret};
-use crate::platform::PlatformError;
-use crate::user::brokers::{self, Identity};
+use crate::platform_error::PlatformError;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -84,7 +84,7 @@ impl<'a> Revocations<'a> {
         self.state.deleted_users.retain(|deleted| !is_replaced(deleted));
         while let Some(deleted) = self.state.deleted_users.last() {
             let removed = match platform.admin_client(cluster) {
-                Ok(admin) => brokers::remove(&admin, deleted).await.map_err(|it| it.message),
+                Ok(admin) => principal::remove(&admin, deleted).await.map_err(|it| it.to_string()),
                 Err(error) => Err(error.to_string()),
             };
             if let Err(why) = removed {

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::SecurityPlatform;
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 /// The key under which the operator keeps its state. The other keys are derived from it.
 const STATE: &str = "state.json";

@@ -5,7 +5,7 @@
 
 use crds::security::SecretTemplate;
 
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 
 /// The entries that are valid and not the operator's own.
 pub(super) fn usable(template: Option<&SecretTemplate>) -> SecretTemplate {

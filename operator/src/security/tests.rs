@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::certificate::{DAY_MS, KeyPair};
 use super::*;
-use crate::platform::PlatformError;
+use crate::platform_error::PlatformError;
 use crate::user::credential::{Credential, Credentials};
 
 const START_MS: i64 = 1_800_000_000_000;

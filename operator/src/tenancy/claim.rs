@@ -7,37 +7,22 @@ use crds::{Key, Kind, Resource};
 
 /// The name of the object that a resource manages.
 pub(crate) fn name(resource: &Resource) -> Option<String> {
-    match resource {
-        Resource::Cluster(_) => None,
-        Resource::Topic(it) => Some(it.topic_name()),
-        Resource::ConsumerGroup(it) => Some(it.group_id()),
-        Resource::User(it) => Some(it.principal()),
-        Resource::Schema(it) => Some(it.subject()),
-    }
+    resource.policy().managed_name()
 }
 
 /// The object that a resource manages, as messages name it.
 pub(super) fn describe(resource: &Resource) -> String {
-    let noun = match resource.kind() {
-        Kind::Cluster => "cluster",
-        Kind::Topic => "topic",
-        Kind::ConsumerGroup => "group",
-        Kind::User => "principal",
-        Kind::Schema => "subject",
-    };
+    let noun = resource.kind().noun();
     format!("{noun} {}", name(resource).unwrap_or_default())
 }
 
 /// Whether the status records that the resource manages its object.
 pub(crate) fn is_held(resource: &Resource) -> bool {
-    let has_managed = match resource {
-        Resource::Cluster(_) => false,
-        Resource::Topic(it) => it.status.as_ref().is_some_and(|it| it.topic_id.is_some()),
-        Resource::ConsumerGroup(it) => it.status.as_ref().is_some_and(|it| it.state.is_some()),
-        Resource::Schema(it) => it.status.as_ref().is_some_and(|it| it.id.is_some()),
-        // A User gives up its claim in the same write that reports a conflict.
-        Resource::User(it) => return it.status.as_ref().is_some_and(|it| it.principal.is_some()),
-    };
+    let has_managed = resource.policy().has_managed();
+    // A User gives up its claim in the same write that reports a conflict.
+    if resource.kind() == Kind::User {
+        return has_managed;
+    }
     let ready = conditions::get(resource.conditions(), READY);
     has_managed && ready.is_none_or(|it| it.reason != TopicReason::Conflict.as_str())
 }

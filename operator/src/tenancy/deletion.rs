@@ -1,12 +1,9 @@
 //! When a topic, group or subject outlives its resource despite the deletion policy.
 
-use crds::consumer_group::GroupDeletionPolicy;
-use crds::registry::SchemaDeletionPolicy;
-use crds::topic::TopicDeletionPolicy;
 use crds::{Key, Resource};
 
 use super::claim;
-use crate::platform::{Resources, cluster_of};
+use crate::platform::Resources;
 
 /// Why data is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,12 +18,7 @@ pub(crate) enum Retention {
 
 /// Whether deleting the resource asks for its data to be deleted.
 pub fn deletes_data(resource: &Resource) -> bool {
-    match resource {
-        Resource::Topic(it) => it.spec.deletion_policy == TopicDeletionPolicy::Delete,
-        Resource::ConsumerGroup(it) => it.spec.deletion_policy == GroupDeletionPolicy::DeleteGroup,
-        Resource::Schema(it) => it.spec.deletion_policy == SchemaDeletionPolicy::SoftDelete,
-        Resource::Cluster(_) | Resource::User(_) => false,
-    }
+    resource.policy().deletes_data()
 }
 
 /// Why the data of a resource that is being deleted is kept although its policy says otherwise.
@@ -35,11 +27,11 @@ pub(crate) fn retention(resource: &Resource, all: &Resources) -> Option<Retentio
     if !is_deleted(resource) || !deletes_data(resource) || !claim::is_held(resource) {
         return None;
     }
-    let cluster = all.cluster(&cluster_of(resource))?;
+    let cluster = all.cluster(&resource.cluster_key())?;
     if let Some(successor) = super::rivals(resource, all).find(|it| !is_deleted(it)) {
         return Some(Retention::HandedOver(successor.key()));
     }
-    match resource.deletion_protection() {
+    match resource.policy().deletion_protection() {
         Some(true) => Some(Retention::Protected),
         None if cluster.spec.deletion_protection => Some(Retention::ClusterProtected),
         Some(false) | None => None,

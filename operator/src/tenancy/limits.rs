@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use crds::resource::cluster_key;
 use crds::security::{NamespaceGrant, NamespaceLimits};
 use crds::topic::ConfigPolicy;
 use crds::{Key, Kind, Resource, Topic};
 
 use super::{Scope, claim};
-use crate::cluster::cluster_key;
 use crate::kafka::TopicSize;
 use crate::platform::Resources;
 
@@ -123,7 +123,7 @@ impl<'a> Budget<'a> {
 
 /// The `retention.bytes` that a topic has once it is as declared; `None` if it is unlimited or left to the brokers.
 fn retention_bytes(topic: &Topic, current: Option<&TopicSize>) -> Option<i64> {
-    let settings = crate::topic::settings(&topic.spec).unwrap_or_default();
+    let settings = crate::topic_settings::settings(&topic.spec).unwrap_or_default();
     let is_reset = topic.spec.config_policy == ConfigPolicy::Strict
         && !topic.spec.unmanaged_config.iter().any(|it| it == RETENTION_BYTES);
     match settings.get(RETENTION_BYTES) {

@@ -8,7 +8,7 @@ use crds::names::{self, NameField};
 use crds::security::NamespaceGrant;
 use crds::{Cluster, Resource};
 
-use crate::platform::{Resources, cluster_of};
+use crate::platform::Resources;
 
 pub(crate) mod claim;
 pub(crate) mod deletion;
@@ -71,7 +71,7 @@ impl<'a> Scope<'a> {
 /// Checks that the operator may act for a Topic, ConsumerGroup or Schema. A User gets the permitted part of what it asks
 /// for instead, so its planner uses the rules one by one.
 pub(crate) fn admit(resource: &Resource, all: &Resources) -> Result<(), Denial> {
-    let (cluster_key, namespace) = (cluster_of(resource), resource.key().namespace);
+    let (cluster_key, namespace) = (resource.cluster_key(), resource.key().namespace);
     let Some(cluster) = all.cluster(&cluster_key) else { return Ok(()) };
     let deny = |reason, message| Err(Denial { reason, message });
     match Scope::of(&namespace, cluster) {
@@ -104,7 +104,7 @@ pub(crate) fn admit(resource: &Resource, all: &Resources) -> Result<(), Denial> 
 
 /// The other resources that declare the same object and are permitted to.
 fn rivals<'a>(resource: &Resource, all: &'a Resources) -> impl Iterator<Item = &'a Resource> {
-    let cluster = all.cluster(&cluster_of(resource));
+    let cluster = all.cluster(&resource.cluster_key());
     all.rivals(resource).filter(move |rival| cluster.is_none_or(|it| may_claim(rival, it)))
 }
 

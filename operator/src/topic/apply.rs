@@ -1,10 +1,10 @@
 //! Carries out the steps of a Topic's plan, one by one, up to the first that fails.
 
+use crds::resource::cluster_key;
 use crds::topic::TopicReason;
 use crds::{Key, Topic};
 
 use super::{Outcome, Plan, Refused, Step};
-use crate::cluster::cluster_key;
 use crate::kafka::{Admin, AdminError, Refusal};
 use crate::platform::Platform;
 

@@ -10,8 +10,6 @@
 
 use std::collections::BTreeMap;
 
-use crds::topic::TopicReason;
-
 use crate::cluster::ClusterSeen;
 use crate::kafka::{AdminError, NewTopic, Setting, TopicFacts};
 
@@ -19,14 +17,13 @@ mod apply;
 mod news;
 mod observe;
 mod plan;
-mod settings;
 mod status;
 
+pub use crate::topic_settings::{Refused, settings};
 pub use apply::apply;
 pub(crate) use news::News;
 pub use observe::observe;
 pub use plan::plan;
-pub use settings::settings;
 pub use status::status;
 
 /// What was seen.
@@ -92,15 +89,6 @@ pub enum Step {
     },
     /// Let the resource go.
     Release,
-}
-
-/// Something that was declared and is not done.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
-    /// In one word.
-    pub reason: TopicReason,
-    /// In a sentence, with a hint.
-    pub message: String,
 }
 
 /// How far [`apply`] came.

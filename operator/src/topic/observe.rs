@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crds::Topic;
+use crds::resource::cluster_key;
 
 use super::Observed;
-use crate::cluster::{ClusterSeen, cluster_key};
+use crate::cluster::ClusterSeen;
 use crate::kafka::{Admin, AdminError, TopicFacts};
 use crate::platform::Resources;
 use crate::tenancy::limits::Budget;

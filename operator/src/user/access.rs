@@ -6,10 +6,7 @@ use crds::security::NamespaceGrant;
 use crds::user::{AclOperation, AclResource, Quotas, UserReason, UserSpec};
 
 use super::Problem;
-
-/// The quotas that a User manages.
-pub(super) const QUOTA_KEYS: [&str; 3] =
-    ["producer_byte_rate", "consumer_byte_rate", "request_percentage"];
+use crate::security::principal::QUOTA_KEYS;
 
 /// One ACL of the User's principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,51 +3,26 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use auth::sasl::scram::{Hash, ITERATIONS};
+use auth::sasl::scram::ITERATIONS;
 use client::Admin;
 use client::admin::acls::{Acl, AclFilter, PatternType, Permission};
 use client::admin::credentials::NewCredential;
-use crds::user::{CredentialType, UserReason};
+use crds::user::UserReason;
 use crds::{Cluster, User};
-use serde::{Deserialize, Serialize};
 
-use super::access::{self, QUOTA_KEYS};
+use super::access;
 use super::credential::Password;
 use super::{Access, Problem};
 use crate::now::Now;
+use crate::security::principal::{HASHES, QUOTA_KEYS, is_disabled, of_principal, quota_entity};
 
-/// The level of `klamm.metadata.version` that has credentials, ACLs and quotas.
-const FEATURE_LEVEL: i16 = 4;
-const HASHES: [Hash; 2] = [Hash::Sha512, Hash::Sha256];
 /// Passwords cannot be read back, so they are stored again this often to revert external changes.
 const RESTORE_EVERY: Duration = Duration::from_secs(600);
-
-/// The names under which the brokers know a User.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Identity {
-    pub(crate) username: String,
-    principal_name: String,
-    #[serde(rename = "type")]
-    pub(crate) type_: CredentialType,
-}
-
-impl From<&User> for Identity {
-    fn from(user: &User) -> Self {
-        let type_ = user.spec.authentication.type_;
-        Self { username: user.username(), principal_name: user.principal_name(), type_ }
-    }
-}
 
 /// The password that was stored last.
 pub(crate) struct StoredPassword {
     password: Password,
     at: Duration,
-}
-
-pub(crate) async fn is_supported(admin: &Admin) -> Result<bool, client::Error> {
-    let features = admin.features().await?;
-    Ok(features.get("klamm.metadata.version").is_some_and(|it| it.finalized >= FEATURE_LEVEL))
 }
 
 pub(crate) async fn set_password(
@@ -77,21 +52,6 @@ pub(crate) async fn set_password(
     }
     *stored = Some(StoredPassword { password, at: now.tick });
     Ok(())
-}
-
-/// Removes the password, ACLs and quotas without reading them first: a broker's view may lag.
-pub(crate) async fn remove(admin: &Admin, user: &Identity) -> Result<(), Problem> {
-    if user.type_ == CredentialType::Scram {
-        for hash in HASHES {
-            admin.delete_credential(&user.username, hash).await?;
-        }
-    }
-    if let Err(error) = admin.delete_acls(&[of_principal(user)]).await
-        && !is_disabled(&error)
-    {
-        return Err(error.into());
-    }
-    Ok(admin.alter_quotas(&quota_entity(user), &QUOTA_KEYS.map(|key| (key, None))).await?)
 }
 
 pub(crate) async fn set_access(
@@ -144,18 +104,6 @@ fn to_wire(acl: &access::Acl, principal: &str) -> Acl {
     let codes = [acl.resource as i8, pattern as i8, acl.operation as i8, permission as i8];
     Acl::from_parts(codes, [&acl.name, principal, &acl.host])
         .expect("the CRD's enums have Kafka's codes")
-}
-
-fn of_principal(user: &Identity) -> AclFilter {
-    AclFilter { principal: Some(format!("User:{}", user.principal_name)), ..AclFilter::default() }
-}
-
-fn quota_entity(user: &Identity) -> client::admin::quotas::QuotaEntity {
-    [("user".to_owned(), Some(user.principal_name.clone()))].into()
-}
-
-fn is_disabled(error: &client::Error) -> bool {
-    error.code().is_some_and(|code| code.name() == "SECURITY_DISABLED")
 }
 
 impl From<client::Error> for Problem {

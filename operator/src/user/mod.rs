@@ -17,12 +17,8 @@ mod status;
 mod tests;
 
 pub(crate) use access::Access;
-pub(crate) use brokers::is_supported;
 pub(crate) use plan::{Plan, plan};
 pub(crate) use status::set_conditions;
-
-pub(crate) const UPGRADE_REQUIRED: &str = "Users and ACLs need feature level 4; hint: upgrade the \
-    brokers, then wait for spec.upgrade.finalizeAfter or run `klamm cluster finalize`";
 
 /// Why a User is not as declared.
 #[derive(Clone, Debug, PartialEq, Eq)]

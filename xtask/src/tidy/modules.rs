@@ -1,6 +1,7 @@
-//! Checks imports between top-level modules: the broker's go only to lower layers, and the CLI's form no cycle.
+//! Checks imports between top-level modules: the broker's go only to lower layers, and those of
+//! the CLI, the engine and the operator form no cycle.
 //!
-//! The check is textual and relies on rustfmt's layout. It ignores comments and inline test modules.
+//! The check is textual and relies on rustfmt's layout. It ignores comments and `tests` modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,12 +39,16 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["server"],
 ];
 
+const ACYCLIC_CRATES: [&str; 3] = ["cli/src/", "crates/engine/src/", "operator/src/"];
+
 /// For each module, the names that it imports from the crate root, each with one importing file.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
 
 pub(super) fn check(sources: &[Source]) -> Vec<Breach> {
     let mut breaches = check_layers(&imports(sources, "broker/src/"));
-    breaches.extend(check_cycles(&imports(sources, "cli/src/")));
+    for root in ACYCLIC_CRATES {
+        breaches.extend(check_cycles(&imports(sources, root)));
+    }
     breaches
 }
 
@@ -97,7 +102,11 @@ fn imports<'a>(sources: &'a [Source], root: &str) -> Imports<'a> {
     let mut imports = Imports::new();
     for source in sources {
         let path = source.path.strip_prefix(root).and_then(|path| path.strip_suffix(".rs"));
-        let Some(path) = path.filter(|path| !matches!(*path, "lib" | "main")) else { continue };
+        let Some(path) =
+            path.filter(|path| !matches!(*path, "lib" | "main") && !path.ends_with("/tests"))
+        else {
+            continue;
+        };
         let segments: Vec<&str> = path.trim_end_matches("/mod").split('/').collect();
         let code = production_code(&source.text);
         // A `_test.rs` file is a child of the module that it tests.
@@ -181,13 +190,16 @@ mod tests {
     }
 
     #[test]
-    fn every_import_in_a_cli_cycle_is_reported() {
-        let files = [
-            ("cli/src/a.rs", "use crate::b;"),
-            ("cli/src/b/mod.rs", "use super::c;"),
-            ("cli/src/c/d.rs", "use crate::a::A;"),
-        ];
-        assert_eq!(breaches(&files[..2]), 0);
-        assert_eq!(breaches(&files), 3);
+    fn every_import_in_a_cycle_is_reported() {
+        for root in ["cli/src", "crates/engine/src", "operator/src"] {
+            let paths = ["a.rs", "b/mod.rs", "c/d.rs"].map(|path| format!("{root}/{path}"));
+            let files = [
+                (&*paths[0], "use crate::b;"),
+                (&paths[1], "use super::c;"),
+                (&paths[2], "use crate::a::A;"),
+            ];
+            assert_eq!(breaches(&files[..2]), 0, "{root}");
+            assert_eq!(breaches(&files), 3, "{root}");
+        }
     }
 }

@@ -35,8 +35,8 @@ fn assignment(call: &RequestContext, instance: Uuid) -> Assignment {
     let subscriptions = {
         let mut cached = lock(&call.context.apis.telemetry.subscriptions);
         let image = &call.state().image;
-        if !cached.is_current(image) {
-            *cached = Arc::new(Subscriptions::of(image));
+        if !cached.is_current(image.subscriptions()) {
+            *cached = Arc::new(Subscriptions::of(image.subscriptions()));
         }
         Arc::clone(&cached)
     };

@@ -6,7 +6,7 @@ use super::protocol::{Group, Step};
 use super::records::GroupRecord;
 use super::{
     CommitReply, CommitRequest, DeleteOffsetsRequest, DeletedOffsets, GroupConfig, GroupError,
-    GroupState, MemberRef, OffsetToCommit,
+    GroupState, OffsetToCommit,
 };
 use crate::metadata::Image;
 use crate::{LeaderEpoch, Now, Offset, TopicId, TopicPartition};

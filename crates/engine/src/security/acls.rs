@@ -76,7 +76,7 @@ impl Acls {
 
     /// The ACLs of every pattern that matches a resource.
     #[inline]
-    pub(super) fn of_resource<'a>(
+    pub(crate) fn of_resource<'a>(
         &'a self,
         kind: ResourceType,
         name: &'a str,

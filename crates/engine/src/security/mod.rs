@@ -1,7 +1,6 @@
 //! ACLs, SCRAM credentials and client quotas: their state in the metadata, and the decisions made from it.
 
 mod acls;
-mod dead_letters;
 mod quotas;
 
 use std::collections::BTreeMap;
@@ -11,7 +10,6 @@ use wire::acl::Acl;
 
 pub(crate) use self::acls::parse_network;
 pub use self::acls::{Acls, Requester};
-pub use self::dead_letters::{DeadLetterAccess, DeadLetterRoute};
 pub use self::quotas::{Entity, EntityName, QuotaKind, Quotas, Rate, TokenBucket};
 
 /// A SCRAM verifier.

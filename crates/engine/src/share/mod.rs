@@ -2,6 +2,7 @@
 //!
 //! Membership and the stored snapshots belong to the group coordinator, in [`crate::group`].
 
+mod access;
 mod acquire;
 mod dead_letter;
 mod partition;
@@ -12,6 +13,7 @@ mod tests;
 
 use wire::ErrorCode;
 
+pub use self::access::{DeadLetterAccess, DeadLetterRoute};
 pub use self::acquire::{Acquired, Demand, IN_FLIGHT_MAX, LogSlice};
 pub use self::dead_letter::DeadLetters;
 pub use self::partition::{AckType, Acknowledgements, Outcomes, Policy, SharePartition};

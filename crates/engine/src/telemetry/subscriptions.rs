@@ -10,8 +10,6 @@ use patterns::{Java, Matcher};
 use sha2::{Digest, Sha256};
 use wire::Uuid;
 
-use crate::metadata::Image;
-
 /// The maximum number of subscriptions in a cluster.
 pub const SUBSCRIPTIONS_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 255;
@@ -152,7 +150,7 @@ impl Assignment {
     }
 }
 
-/// The compiled subscriptions of an image.
+/// The compiled subscriptions of a cluster.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     settings: Vec<Arc<Properties>>,
@@ -161,17 +159,21 @@ pub struct Subscriptions {
 
 impl Subscriptions {
     /// Compiles them. One that only a newer version understands is skipped.
-    pub fn of(image: &Image) -> Self {
-        let valid = image.subscriptions().flat_map(|(name, it)| Subscription::parse(name, it));
-        Self {
-            settings: image.subscriptions().map(|it| Arc::clone(it.1)).collect(),
-            compiled: valid.collect(),
+    pub fn of<'a>(stored: impl Iterator<Item = (&'a Arc<str>, &'a Arc<Properties>)>) -> Self {
+        let mut all = Self::default();
+        for (name, settings) in stored {
+            all.settings.push(Arc::clone(settings));
+            all.compiled.extend(Subscription::parse(name, settings));
         }
+        all
     }
 
-    /// Whether the image has the same subscriptions.
-    pub fn is_current(&self, image: &Image) -> bool {
-        image.subscriptions().map(|it| it.1).eq(&self.settings)
+    /// Whether these are the subscriptions that were compiled.
+    pub fn is_current<'a>(
+        &self,
+        stored: impl Iterator<Item = (&'a Arc<str>, &'a Arc<Properties>)>,
+    ) -> bool {
+        stored.map(|(_, settings)| settings).eq(&self.settings)
     }
 
     /// Combines the subscriptions that match a client.

@@ -142,7 +142,8 @@ impl Run {
             behind: 0,
             now: Now { wall_ms: 0, tick: Duration::ZERO },
             clients: BTreeMap::new(),
-            tokens: BTreeMap::new(), next_token: 0,
+            tokens: BTreeMap::new(),
+            next_token: 0,
             names: Vec::new(),
             fresh: 0,
             out: String::new(),
@@ -236,7 +237,7 @@ impl Run {
 
     fn send(&mut self, client: &str, verb: &'static str, request: Request) {
         let token = Token(self.next_token);
-self.next_token += 1;
+        self.next_token += 1;
         self.tokens.insert(token, (client.to_owned(), verb));
         let effects = self.groups.step(token, request, self.now);
         self.show(effects);
@@ -454,9 +455,9 @@ self.next_token += 1;
     }
 
     fn restart(&mut self) {
-self.groups = Groups::new(self.config.clone());
-let mut open: Vec<_> = std::mem::take(&mut self.tokens).into_values().collect();
-open.sort();
+        self.groups = Groups::new(self.config.clone());
+        let mut open: Vec<_> = std::mem::take(&mut self.tokens).into_values().collect();
+        open.sort();
         for (client, verb) in open {
             self.say(&format!("{client} {verb}: NOT_COORDINATOR"));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{ClassicGroup, JoinTimer};
 use crate::Now;
-use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::protocol::Step;
 use crate::group::{
     GroupError, GroupState, HeartbeatRequest, JoinReply, LeaveReply, LeaveRequest, LeavingMember,
     Reply,

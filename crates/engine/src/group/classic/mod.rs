@@ -15,15 +15,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::ClusterView;
 use super::header::GroupHeader;
-use super::offset_store::OffsetStore;
 use super::protocol::Step;
-use super::records::{GroupRecord, GroupSnapshot, MemberSnapshot};
+use super::records::{GroupSnapshot, MemberSnapshot};
 use super::reset::Reset;
 use super::{
-    Description, GroupConfig, GroupError, GroupState, JoinReply, JoinedMember, Listed,
-    MemberDescription, Reply, Token,
+    Description, GroupError, GroupState, JoinReply, JoinedMember, MemberDescription, Reply, Token,
 };
 use crate::Now;
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ClassicGroup, JoinTimer};
-use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::protocol::Step;
 use crate::group::records::GroupRecord;
 use crate::group::{GroupError, GroupState};
 

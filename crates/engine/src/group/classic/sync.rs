@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::ClassicGroup;
-use crate::group::protocol::{GroupProtocol, Step};
+use crate::group::protocol::Step;
 use crate::group::records::GroupRecord;
 use crate::group::{GroupError, GroupState, Reply, SyncReply, SyncRequest, Token};
 

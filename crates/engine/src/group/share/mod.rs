@@ -10,7 +10,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +21,8 @@ use super::header::GroupHeader;
 use super::protocol::{Group, GroupProtocol, Step};
 use super::records::GroupRecord;
 use super::{
-    ClusterView, Effects, EncodedRecord, GroupConfig, GroupType, Groups, Listed, Progress,
-    RecordError, Reply, Request, Token,
+    ClusterView, Effects, EncodedRecord, GroupConfig, GroupType, Groups, Progress, RecordError,
+    Reply, Token,
 };
 use super::{Gathered, GroupError, GroupState, ResetReply, ResetRequest};
 use crate::metadata::Image;

@@ -5,6 +5,7 @@ use wire::{ShareGroupHeartbeatRequest, Uuid};
 
 use super::members::partitions_of;
 use super::*;
+use crate::group::Request;
 use crate::metadata::{Image, Partition, Record, SHARE_VERSION};
 use crate::share::Snapshot;
 use crate::{BrokerId, LeaderEpoch};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Settings;
+use engine::Token;
 use engine::group::*;
 use engine::metadata::{GROUP_VERSION, Image, Partition, Record, STREAMS_VERSION};
 use engine::{LeaderEpoch, Now, TopicPartition};

@@ -29,12 +29,12 @@ use crds::cluster::{ClusterReason, VolumePolicy};
 use crds::{Cluster, Key, Kind, Resource};
 use world::World;
 
-use super::{
-    BrokerFailure, Event, Limits, Platform, PlatformError, Resources, Running, RunningNode, Working,
-};
 use crate::cluster::render::{self, Known};
 use crate::kafka::{Admin, AdminError};
 use crate::now::Now;
+use crate::platform::{
+    BrokerFailure, Event, Limits, Platform, PlatformError, Resources, Running, RunningNode, Working,
+};
 use crate::reconcile::Next;
 use crate::security::SecurityPlatform;
 
@@ -540,17 +540,6 @@ impl Platform for Kubernetes {
     }
 }
 
-/// Resources of one kind, of a namespace or of all.
-fn api_of<K>(client: &kube::Client, namespace: Option<&str>) -> kube::Api<K>
-where
-    K: kube::Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>,
-{
-    match namespace {
-        Some(namespace) => kube::Api::namespaced(client.clone(), namespace),
-        None => kube::Api::all(client.clone()),
-    }
-}
-
 fn has_finalizer(resource: &Resource) -> bool {
     resource.meta().finalizers.iter().flatten().any(|it| it == FINALIZER)
 }
@@ -560,9 +549,7 @@ fn needs_finalizer(resource: &Resource) -> bool {
     match resource {
         Resource::Cluster(it) => it.spec.storage.on_delete == VolumePolicy::Delete,
         Resource::User(_) => true,
-        Resource::Topic(_) | Resource::ConsumerGroup(_) | Resource::Schema(_) => {
-            crate::tenancy::deletes_data(resource)
-        }
+        _ => crate::tenancy::deletes_data(resource),
     }
 }
 

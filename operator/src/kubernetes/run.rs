@@ -117,7 +117,7 @@ async fn run_until(world: World, options: Options, stop: LocalFuture<()>) -> Res
     let namespaces = scopes(&options);
     let mut watches = 0;
     for namespace in &namespaces {
-        for watched in Watched::ALL {
+        for watched in Watched::all() {
             let (kubernetes, woken) = (kubernetes.clone(), woken.clone());
             let follow =
                 watch::follow(watching.clone(), watched, namespace.clone(), kubernetes, woken);

@@ -8,11 +8,9 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Schema, Topic, User};
+use crds::{Cluster, Key, Kind, Resource};
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::{Api, Client};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -152,47 +150,17 @@ impl Writer {
     pub(super) async fn status(&self, resource: &Resource) -> Result<Resource, PlatformError> {
         let key = resource.key();
         let _turn = self.turn_to_write().await?;
-        match resource {
-            Resource::Cluster(it) => {
-                let written = self.patch_status::<Cluster>(&key, &it.status).await?;
-                Ok(Resource::Cluster(Box::new(written)))
-            }
-            Resource::User(it) => {
-                let written = self.patch_status::<User>(&key, &it.status).await?;
-                Ok(Resource::User(Box::new(written)))
-            }
-            Resource::Schema(it) => {
-                let written = self.patch_status::<Schema>(&key, &it.status).await?;
-                Ok(Resource::Schema(Box::new(written)))
-            }
-            Resource::Topic(it) => {
-                let written = self.patch_status::<Topic>(&key, &it.status).await?;
-                Ok(Resource::Topic(Box::new(written)))
-            }
-            Resource::ConsumerGroup(it) => {
-                let written = self.patch_status::<ConsumerGroup>(&key, &it.status).await?;
-                Ok(Resource::ConsumerGroup(Box::new(written)))
-            }
-        }
-    }
-
-    async fn patch_status<K>(&self, key: &Key, status: &impl Serialize) -> Result<K, PlatformError>
-    where
-        K: kube::Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>
-            + Clone
-            + DeserializeOwned
-            + std::fmt::Debug,
-    {
-        let api: Api<K> = Api::namespaced(self.client.clone(), &key.namespace);
         let patch = json!({
             "apiVersion": crds::API_VERSION,
             "kind": key.kind.as_str(),
             "metadata": { "name": key.name },
-            "status": status,
+            "status": resource.status_json(),
         });
         let parameters = PatchParams::apply(STATUS_MANAGER).force();
+        let api = resource_api(&self.client, Some(&key.namespace), key.kind);
         let written = api.patch_status(&key.name, &parameters, &Patch::Apply(patch)).await;
-        written.map_err(|error| told(key.kind.as_str(), &key.name, &error))
+        let written = written.map_err(|error| told(key.kind.as_str(), &key.name, &error))?;
+        decode_resource(key.kind, &written).map_err(PlatformError::Failed)
     }
 
     /// Whether a Cluster is there, and nobody has deleted it.
@@ -222,15 +190,7 @@ impl Writer {
             "finalizers": finalizers,
             "resourceVersion": resource.meta().resource_version,
         }});
-        let watched = match key.kind {
-            Kind::Cluster => Watched::Cluster,
-            Kind::Topic => Watched::Topic,
-            Kind::User => Watched::User,
-            Kind::Schema => Watched::Schema,
-            Kind::ConsumerGroup => Watched::ConsumerGroup,
-        };
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &key.namespace, &self::resource(watched));
+        let api = resource_api(&self.client, Some(&key.namespace), key.kind);
         let parameters =
             PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         match api.patch(&key.name, &parameters, &Patch::Merge(patch)).await {
@@ -256,7 +216,7 @@ impl Writer {
 
     fn api(&self, object: &Value) -> Result<Api<DynamicObject>, PlatformError> {
         let kind = object["kind"].as_str().unwrap_or_default();
-        let watched = Watched::ALL.into_iter().find(|it| it.names().2 == kind);
+        let watched = Watched::all().find(|it| it.names().2 == kind);
         let watched = watched.ok_or_else(|| {
             PlatformError::Failed(format!("{kind} is not a kind that the operator manages"))
         })?;
@@ -342,4 +302,28 @@ pub(super) fn told(kind: &str, name: &str, error: &kube::Error) -> PlatformError
 fn is_malformed(status: &kube::core::Status) -> bool {
     matches!(status.code, 400 | 422)
         || status.message.contains("failed to create typed patch object")
+}
+
+/// The API of one kind, in a namespace or in all of them.
+pub(super) fn resource_api(
+    client: &Client,
+    namespace: Option<&str>,
+    kind: Kind,
+) -> Api<DynamicObject> {
+    let resource = resource(Watched::Resource(kind));
+    match namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    }
+}
+
+/// Converts an object that [`resource_api`] returned.
+pub(super) fn decode_resource(kind: Kind, object: &DynamicObject) -> Result<Resource, String> {
+    let resource = serde_json::to_value(object).and_then(|value| Resource::from_json(kind, value));
+    resource.map_err(|error| {
+        format!(
+            "cannot read {kind} {}: {error}",
+            object.metadata.name.as_deref().unwrap_or_default()
+        )
+    })
 }

@@ -69,12 +69,15 @@ impl Bench {
 
     /// Declares the Cluster.
     fn declare(&self, spec: &Value) {
-        self.server.put(Watched::Cluster, resource("Cluster", "demo", spec));
+        self.server.put(Watched::Resource(Kind::Cluster), resource("Cluster", "demo", spec));
     }
 
     /// The Cluster as it is declared.
     fn cluster(&self) -> Cluster {
-        let cluster = self.server.object(Watched::Cluster, "demo").expect("the Cluster is there");
+        let cluster = self
+            .server
+            .object(Watched::Resource(Kind::Cluster), "demo")
+            .expect("the Cluster is there");
         serde_json::from_value(cluster).expect("it reads")
     }
 
@@ -105,7 +108,10 @@ impl Bench {
 
     /// Status, reason and message of a condition of the Cluster.
     fn condition(&self, type_: &str) -> String {
-        let cluster = self.server.object(Watched::Cluster, "demo").expect("the Cluster is there");
+        let cluster = self
+            .server
+            .object(Watched::Resource(Kind::Cluster), "demo")
+            .expect("the Cluster is there");
         let conditions = cluster["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let found = conditions.iter().find(|it| it["type"] == type_);
         let text = |it: &Value, key: &str| it[key].as_str().unwrap_or_default().to_owned();
@@ -264,11 +270,11 @@ fn what_was_found_out_of_a_cluster_is_not_said_of_the_next_one_of_its_name() {
         let before = bench.cluster();
         let key = crds::resource::key(Kind::Cluster, &before.metadata);
         assert_eq!(bench.kubernetes.stays(&key).await, Ok(true));
-        bench.server.take(Watched::Cluster, "demo");
+        bench.server.take(Watched::Resource(Kind::Cluster), "demo");
         assert_eq!(bench.kubernetes.stays(&key).await, Ok(false));
         let mut next = resource("Cluster", "demo", &three());
         next["metadata"]["uid"] = json!("demo-2");
-        bench.server.put(Watched::Cluster, next);
+        bench.server.put(Watched::Resource(Kind::Cluster), next);
         bench.show();
         let before = Resource::Cluster(Box::new(before));
         assert!(bench.kubernetes.write_status(&before).await.is_err());
@@ -440,18 +446,20 @@ fn topic(name: &str, policy: &str) -> Value {
 fn a_topic_is_held_as_long_as_its_policy_asks_for_something() {
     run(async |mut bench| {
         let finalizers = |bench: &Bench, name: &str| {
-            let topic = bench.server.object(Watched::Topic, name).expect("it is there");
+            let topic =
+                bench.server.object(Watched::Resource(Kind::Topic), name).expect("it is there");
             topic["metadata"]["finalizers"].clone()
         };
-        bench.server.put(Watched::Topic, topic("goes", "Delete"));
-        bench.server.put(Watched::Topic, topic("stays", "Retain"));
+        bench.server.put(Watched::Resource(Kind::Topic), topic("goes", "Delete"));
+        bench.server.put(Watched::Resource(Kind::Topic), topic("stays", "Retain"));
         bench.settle().await;
         assert_eq!(finalizers(&bench, "goes"), json!([FINALIZER]));
         assert_eq!(finalizers(&bench, "stays"), Value::Null);
         // Its Cluster is not there: nothing is to be deleted, and nothing to be waited for.
-        let mut going = bench.server.take(Watched::Topic, "goes").expect("it is there");
+        let mut going =
+            bench.server.take(Watched::Resource(Kind::Topic), "goes").expect("it is there");
         going["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        bench.server.put(Watched::Topic, going);
+        bench.server.put(Watched::Resource(Kind::Topic), going);
         bench.settle().await;
         assert_eq!(finalizers(&bench, "goes"), json!([]));
     });
@@ -461,7 +469,7 @@ fn a_topic_is_held_as_long_as_its_policy_asks_for_something() {
 fn whatever_is_held_is_let_go_also_while_others_change_it() {
     run(async |mut bench| {
         for name in ["one", "two"] {
-            bench.server.put(Watched::Topic, topic(name, "Delete"));
+            bench.server.put(Watched::Resource(Kind::Topic), topic(name, "Delete"));
         }
         bench.settle().await;
         bench.server.conflict(3);
@@ -478,7 +486,8 @@ fn whatever_is_held_is_let_go_also_while_others_change_it() {
         let released = release_all(&client, world, &options, Rc::new(|| true)).await;
         assert_eq!(released, Ok(2));
         for name in ["one", "two"] {
-            let topic = bench.server.object(Watched::Topic, name).expect("it is there");
+            let topic =
+                bench.server.object(Watched::Resource(Kind::Topic), name).expect("it is there");
             assert_eq!(topic["metadata"]["finalizers"], json!([]));
         }
     });

@@ -11,8 +11,8 @@ use k8s_openapi::api::core::v1 as core;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
+use crate::kubernetes::write::{MANAGER, Writer, told};
 use crate::platform::PlatformError;
-use crate::platform::kubernetes::write::{MANAGER, Writer, told};
 use crate::security::{Owner, Secret};
 
 /// How long an external change to a Secret can go unnoticed.

@@ -17,7 +17,7 @@ const NOT_A_SETTING: [&str; 6] = [
 ];
 
 /// The failure, and its priority among those of other pods.
-pub(in crate::platform::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailure) {
+pub(in crate::kubernetes) fn classify(pod: &str, log: &str) -> (u8, BrokerFailure) {
     // A hint may follow the error.
     let Some(error) = log.lines().rev().find_map(|line| line.strip_prefix(ERROR)) else {
         let last = log.lines().last().unwrap_or_default();

@@ -8,8 +8,8 @@ use config::SecurityConfig;
 use wire::acl::Operation::{AlterConfigs, Describe, Read, Write};
 use wire::acl::ResourceType::{Group, Topic};
 
-use super::{Requester, parse_network};
 use crate::metadata::{Author, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, Image};
+use crate::security::{Requester, parse_network};
 
 /// The way of a group's failed records.
 pub struct DeadLetterRoute<'a> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crds::Resource;
 use kube::runtime::events::{Event as Kubernetes, EventType, Recorder, Reporter};
-use kube::{Client, Resource as _};
+use kube::Client;
 use world::Clock;
 
 use super::Event;
@@ -63,13 +63,7 @@ impl Events {
             if !may_write() {
                 continue;
             }
-            let reference = match about.as_ref() {
-                Resource::Cluster(it) => it.object_ref(&()),
-                Resource::Topic(it) => it.object_ref(&()),
-                Resource::User(it) => it.object_ref(&()),
-                Resource::Schema(it) => it.object_ref(&()),
-                Resource::ConsumerGroup(it) => it.object_ref(&()),
-            };
+            let reference = about.object_ref();
             let sent = Kubernetes {
                 type_: if event.is_warning { EventType::Warning } else { EventType::Normal },
                 action: event.reason.clone(),

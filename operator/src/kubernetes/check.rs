@@ -1,16 +1,15 @@
 //! Whether an operator does its work: what `helm test` asks, with the operator's own rights.
 
-use crds::{Cluster, ConsumerGroup, Schema, Topic, User};
+use crds::Kind;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ListParams};
-use kube::core::NamespaceResourceScope;
-use kube::{Client, Resource};
-use serde::de::DeserializeOwned;
+use kube::Client;
 use world::World;
 use world::clock::LocalFuture;
 
 use super::Options;
 use super::lease::{DURATION, EVERY};
+use super::write::resource_api;
 
 /// Asks once; says who leads.
 ///
@@ -26,11 +25,9 @@ async fn ask(world: &World, options: &Options) -> Result<String, String> {
         client.map_err(|error| format!("cannot connect to a Kubernetes API server: {error}"))?;
     for namespace in super::run::scopes(options) {
         let namespace = namespace.as_deref();
-        is_served::<Cluster>(&client, namespace).await?;
-        is_served::<Topic>(&client, namespace).await?;
-        is_served::<User>(&client, namespace).await?;
-        is_served::<Schema>(&client, namespace).await?;
-        is_served::<ConsumerGroup>(&client, namespace).await?;
+        for kind in Kind::ALL {
+            is_served(&client, namespace, kind).await?;
+        }
     }
     let leases: Api<Lease> = Api::namespaced(client, &options.namespace);
     let version = |lease: &Lease| lease.metadata.resource_version.clone();
@@ -54,14 +51,7 @@ async fn ask(world: &World, options: &Options) -> Result<String, String> {
     Err(format!("no operator is renewing the lease {}", options.lease))
 }
 
-async fn is_served<K>(client: &Client, namespace: Option<&str>) -> Result<(), String>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + DeserializeOwned
-        + std::fmt::Debug,
-{
-    let api: Api<K> = super::api_of(client, namespace);
-    let listed = api.list(&ListParams::default().limit(1)).await;
-    listed.map(drop).map_err(|error| format!("{} cannot be listed: {error}", K::plural(&())))
+async fn is_served(client: &Client, namespace: Option<&str>, kind: Kind) -> Result<(), String> {
+    let listed = resource_api(client, namespace, kind).list(&ListParams::default().limit(1)).await;
+    listed.map(drop).map_err(|error| format!("{} cannot be listed: {error}", kind.plural()))
 }

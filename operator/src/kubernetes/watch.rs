@@ -94,13 +94,13 @@ impl Woken {
     /// Whether all that there is in a namespace has been shown.
     pub(super) fn is_complete(&self, namespace: &str) -> bool {
         let complete = self.complete.borrow();
-        let has_all = |scope: Option<String>| complete.get(&scope) == Some(&Watched::ALL.len());
+        let has_all = |scope: Option<String>| complete.get(&scope) == Some(&Watched::all().count());
         has_all(None) || has_all(Some(namespace.to_owned()))
     }
 
     /// Whether there is a namespace that can be worked in.
     pub(super) fn is_any_complete(&self) -> bool {
-        self.complete.borrow().values().any(|count| *count == Watched::ALL.len())
+        self.complete.borrow().values().any(|count| *count == Watched::all().count())
     }
 
     /// How many watches have shown all that there is.

@@ -99,7 +99,7 @@ impl ApiServer {
 
     /// Has the watches show all that there is.
     pub(super) fn show(&self, cache: &mut Cache) {
-        for watched in Watched::ALL {
+        for watched in Watched::all() {
             let plural = format!("/{}/", watched.names().3);
             let held = self.held();
             let of_kind = held.objects.iter().filter(|(path, _)| path.contains(&plural));
@@ -242,7 +242,7 @@ fn decide(
 /// Whether a path names all of a kind: it ends in the kind's plural.
 fn is_list(path: &str) -> bool {
     let last = path.rsplit('/').next();
-    last == Some("nodes") || Watched::ALL.iter().any(|it| last == Some(it.names().3))
+    last == Some("nodes") || Watched::all().any(|it| last == Some(it.names().3))
 }
 
 fn list(held: &Held, path: &str) -> Value {

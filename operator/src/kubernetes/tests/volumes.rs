@@ -123,11 +123,12 @@ fn volumes_go_with_their_cluster_unless_it_is_paused_or_goes_alone() {
                 set["metadata"]["ownerReferences"] = json!([]);
             }
             bench.server.put(Watched::StatefulSet, set);
-            let mut going = bench.server.take(Watched::Cluster, "demo").expect("it is there");
+            let mut going =
+                bench.server.take(Watched::Resource(Kind::Cluster), "demo").expect("it is there");
             going["metadata"]["finalizers"] = json!([finalizer, FINALIZER]);
             going["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
             going["spec"]["paused"] = json!(is_paused);
-            bench.server.put(Watched::Cluster, going);
+            bench.server.put(Watched::Resource(Kind::Cluster), going);
             bench.settle().await;
             let is_there = |watched, name| bench.server.object(watched, name).is_some();
             assert_eq!(is_there(Watched::StatefulSet, "demo"), is_left);

@@ -5,7 +5,14 @@ use std::collections::BTreeMap;
 use crds::TopicSpec;
 use crds::topic::{Compression, Durability, TopicReason};
 
-use super::Refused;
+/// Something that was declared and is not done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refused {
+    /// In one word.
+    pub reason: TopicReason,
+    /// In a sentence, with a hint.
+    pub message: String,
+}
 
 /// The settings of a Topic: those that have a field of their own, and `config`; without those that
 /// `unmanagedConfig` leaves alone.

@@ -108,7 +108,7 @@ fn a_broker_is_restarted_to_be_kept_stopped_and_not_to_serve_again() {
             });
             let mut cluster = resource("Cluster", "demo", &three());
             cluster["metadata"]["annotations"] = annotations;
-            bench.server.put(Watched::Cluster, cluster);
+            bench.server.put(Watched::Resource(Kind::Cluster), cluster);
             bench.settle().await;
             assert_eq!(asked(&bench), restarted);
         }
@@ -121,7 +121,7 @@ fn who_serves_although_it_is_fenced_is_restarted_once_more() {
     run(async |mut bench| {
         let mut cluster = resource("Cluster", "demo", &three());
         cluster["metadata"]["annotations"] = json!({ "klamm.io/fence": "1" });
-        bench.server.put(Watched::Cluster, cluster);
+        bench.server.put(Watched::Resource(Kind::Cluster), cluster);
         bench.settle().await;
         let node = |bench: &Bench, is_ready: &str| {
             let mut status = status(true);

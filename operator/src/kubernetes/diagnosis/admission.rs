@@ -4,11 +4,9 @@ use crds::Cluster;
 use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use crate::platform::kubernetes::cache::Watched;
-use crate::platform::kubernetes::subset::millis;
-use crate::platform::kubernetes::{
-    Kubernetes, PlatformError, RunningNode, node_addresses, pod_of, watch,
-};
+use crate::kubernetes::cache::Watched;
+use crate::kubernetes::subset::millis;
+use crate::kubernetes::{Kubernetes, PlatformError, RunningNode, node_addresses, pod_of, watch};
 
 impl Kubernetes {
     /// Why the replacement of a node's pod would be rejected, if so.

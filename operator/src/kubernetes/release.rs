@@ -1,19 +1,17 @@
 //! An uninstall: every resource is let go, so that nothing waits for an operator that is no more.
 
-use std::fmt::Debug;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crds::{Cluster, ConsumerGroup, Resource, Schema, Topic, User};
+use crds::{Kind, Resource, Topic};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Client;
 use kube::api::{Api, ListParams, Patch, PatchParams};
-use kube::core::NamespaceResourceScope;
-use serde::de::DeserializeOwned;
 use world::World;
 use world::clock::LocalFuture;
 
 use super::lease::{self, DURATION, EVERY, Seen, Tenure};
+use super::write::{decode_resource, resource_api};
 use super::{Options, Writer, has_finalizer};
 
 /// Resources of one page of a list: that many are held at once.
@@ -151,11 +149,10 @@ pub(super) async fn release_all(
     let mut released = 0;
     for namespace in super::run::scopes(options) {
         let of = Of { client, world, writer: &writer, namespace: namespace.as_deref() };
-        released += of.release::<Topic>(|it| Resource::Topic(Box::new(it))).await?;
-        released += of.release::<ConsumerGroup>(|it| Resource::ConsumerGroup(Box::new(it))).await?;
-        released += of.release::<User>(|it| Resource::User(Box::new(it))).await?;
-        released += of.release::<Schema>(|it| Resource::Schema(Box::new(it))).await?;
-        released += of.release::<Cluster>(|it| Resource::Cluster(Box::new(it))).await?;
+        // A Cluster goes last, because the other kinds belong to it.
+        for kind in Kind::ALL.into_iter().rev() {
+            released += of.release(kind).await?;
+        }
     }
     Ok(released)
 }
@@ -170,15 +167,9 @@ struct Of<'a> {
 
 impl Of<'_> {
     /// Lets all of one kind go, page by page.
-    async fn release<K>(&self, resource: impl Fn(K) -> Resource) -> Result<usize, String>
-    where
-        K: kube::Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-            + Clone
-            + DeserializeOwned
-            + Debug,
-    {
-        let api: Api<K> = super::api_of(self.client, self.namespace);
-        let cannot = |error| format!("{} cannot be listed: {error}", K::plural(&()));
+    async fn release(&self, kind: Kind) -> Result<usize, String> {
+        let api = resource_api(self.client, self.namespace, kind);
+        let cannot = |error| format!("{} cannot be listed: {error}", kind.plural());
         let (mut released, mut page) = (0, ListParams::default().limit(PAGE));
         loop {
             let listed = match api.list(&page).await {
@@ -191,9 +182,12 @@ impl Of<'_> {
                 Err(kube::Error::Api(status)) if status.code == 404 => return Ok(released),
                 listed => listed.map_err(cannot)?,
             };
-            for held in listed.items.into_iter().map(&resource).filter(has_finalizer) {
-                self.release_one(held, &resource).await?;
-                released += 1;
+            for object in &listed.items {
+                let resource = decode_resource(kind, object)?;
+                if has_finalizer(&resource) {
+                    self.release_one(resource).await?;
+                    released += 1;
+                }
             }
             match listed.metadata.continue_.filter(|token| !token.is_empty()) {
                 Some(token) => page = page.continue_token(&token),
@@ -203,19 +197,9 @@ impl Of<'_> {
     }
 
     /// Others may change it meanwhile: then it is read again.
-    async fn release_one<K>(
-        &self,
-        mut held: Resource,
-        resource: impl Fn(K) -> Resource,
-    ) -> Result<(), String>
-    where
-        K: kube::Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-            + Clone
-            + DeserializeOwned
-            + Debug,
-    {
+    async fn release_one(&self, mut held: Resource) -> Result<(), String> {
         let key = held.key();
-        let api: Api<K> = Api::namespaced(self.client.clone(), &key.namespace);
+        let api = resource_api(self.client, Some(&key.namespace), key.kind);
         let mut tried = 0;
         loop {
             let Err(error) = self.writer.set_finalizer(&held, false).await else { return Ok(()) };
@@ -225,7 +209,7 @@ impl Of<'_> {
             }
             self.world.clock.sleep(BETWEEN_TRIES).await;
             match api.get_opt(&key.name).await.map_err(|error| format!("{key}: {error}"))? {
-                Some(found) => held = resource(found),
+                Some(found) => held = decode_resource(key.kind, &found)?,
                 None => return Ok(()),
             }
             if !has_finalizer(&held) {

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::cluster::VolumePolicy;
-use crds::{Cluster, ConsumerGroup, Key, Kind, Resource, Schema, Topic, User};
-use serde::de::DeserializeOwned;
+use crds::{Cluster, Key, Kind, Resource};
 use serde_json::Value;
 
 use super::{cluster_of, render, subset};
@@ -18,11 +17,7 @@ use crate::platform::Resources;
 /// What is watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Watched {
-    Cluster,
-    Topic,
-    ConsumerGroup,
-    User,
-    Schema,
+    Resource(Kind),
     StatefulSet,
     Pod,
     Claim,
@@ -36,31 +31,25 @@ pub(super) enum Watched {
 
 impl Watched {
     /// All of them, in the order in which they are first listed.
-    pub(super) const ALL: [Self; 14] = [
-        Self::Ingress,
-        Self::TlsRoute,
-        Self::StatefulSet,
-        Self::Pod,
-        Self::Claim,
-        Self::Service,
-        Self::ConfigMap,
-        Self::Budget,
-        Self::Policy,
-        Self::Cluster,
-        Self::Topic,
-        Self::ConsumerGroup,
-        Self::User,
-        Self::Schema,
-    ];
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let owned = [
+            Self::Ingress,
+            Self::TlsRoute,
+            Self::StatefulSet,
+            Self::Pod,
+            Self::Claim,
+            Self::Service,
+            Self::ConfigMap,
+            Self::Budget,
+            Self::Policy,
+        ];
+        owned.into_iter().chain(Kind::ALL.map(Self::Resource))
+    }
 
     /// Group, version, kind and plural.
     pub(super) fn names(self) -> (&'static str, &'static str, &'static str, &'static str) {
         match self {
-            Self::Cluster => (crds::GROUP, crds::VERSION, "Cluster", "clusters"),
-            Self::Topic => (crds::GROUP, crds::VERSION, "Topic", "topics"),
-            Self::User => (crds::GROUP, crds::VERSION, "User", "users"),
-            Self::Schema => (crds::GROUP, crds::VERSION, "Schema", "schemas"),
-            Self::ConsumerGroup => (crds::GROUP, crds::VERSION, "ConsumerGroup", "consumergroups"),
+            Self::Resource(kind) => (crds::GROUP, crds::VERSION, kind.as_str(), kind.plural()),
             Self::StatefulSet => ("apps", "v1", "StatefulSet", "statefulsets"),
             Self::Pod => ("", "v1", "Pod", "pods"),
             Self::Claim => ("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims"),
@@ -75,26 +64,11 @@ impl Watched {
 
     /// The kind of ours that it is.
     pub(super) fn kind(self) -> Option<Kind> {
-        match self {
-            Self::Cluster => Some(Kind::Cluster),
-            Self::Topic => Some(Kind::Topic),
-            Self::User => Some(Kind::User),
-            Self::Schema => Some(Kind::Schema),
-            Self::ConsumerGroup => Some(Kind::ConsumerGroup),
-            Self::StatefulSet
-            | Self::Pod
-            | Self::Claim
-            | Self::Service
-            | Self::ConfigMap
-            | Self::Budget
-            | Self::Policy
-            | Self::Ingress
-            | Self::TlsRoute => None,
-        }
+        if let Self::Resource(kind) = self { Some(kind) } else { None }
     }
 
     fn of_kind(kind: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.names().2 == kind)
+        Self::all().find(|it| it.names().2 == kind)
     }
 }
 
@@ -181,7 +155,7 @@ impl Cache {
             }
         };
         self.malformed.remove(&key);
-        let cluster = crate::platform::cluster_of(&resource);
+        let cluster = resource.cluster_key();
         let wakes = match self.resources.get(&key) {
             Some(old) if !is_news(old, &resource) => Wakes::Nobody,
             // What names a Cluster looks again when it comes, goes or allows others.
@@ -209,13 +183,13 @@ impl Cache {
             let Some(old) = Rc::make_mut(&mut self.resources).take(&key) else {
                 return Wakes::Nobody;
             };
-            let cluster = crate::platform::cluster_of(&old);
+            let cluster = old.cluster_key();
             let mut keys: Vec<Key> = self.resources.rivals(&old).map(Resource::key).collect();
             match kind {
                 Kind::Cluster => return Wakes::All { cluster },
                 // The Cluster passes its revoked certificates on to the brokers.
                 Kind::User => keys.push(cluster.clone()),
-                Kind::Topic | Kind::ConsumerGroup | Kind::Schema => {}
+                _ => {}
             }
             return Wakes::Some { cluster, keys };
         }
@@ -395,16 +369,7 @@ pub(super) fn cluster_of_object(object: &Value) -> Option<Key> {
 }
 
 fn read(kind: Kind, object: Value) -> Result<Resource, String> {
-    fn typed<T: DeserializeOwned>(object: Value) -> Result<Box<T>, String> {
-        serde_json::from_value(object).map(Box::new).map_err(|error| error.to_string())
-    }
-    Ok(match kind {
-        Kind::Cluster => Resource::Cluster(typed::<Cluster>(object)?),
-        Kind::Topic => Resource::Topic(typed::<Topic>(object)?),
-        Kind::User => Resource::User(typed::<User>(object)?),
-        Kind::Schema => Resource::Schema(typed::<Schema>(object)?),
-        Kind::ConsumerGroup => Resource::ConsumerGroup(typed::<ConsumerGroup>(object)?),
-    })
+    Resource::from_json(kind, object).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -438,12 +403,15 @@ mod tests {
     #[test]
     fn our_own_status_wakes_nobody() {
         let mut cache = Cache::default();
-        let woken = cache.applied(Watched::Topic, topic("1", 1, &json!({})));
+        let woken = cache.applied(Watched::Resource(Kind::Topic), topic("1", 1, &json!({})));
         assert!(matches!(woken, Wakes::Some { .. }));
         let status = json!({ "partitions": 1 });
-        assert_eq!(cache.applied(Watched::Topic, topic("2", 1, &status)), Wakes::Nobody);
+        assert_eq!(
+            cache.applied(Watched::Resource(Kind::Topic), topic("2", 1, &status)),
+            Wakes::Nobody
+        );
         assert!(matches!(
-            cache.applied(Watched::Topic, topic("3", 2, &json!({}))),
+            cache.applied(Watched::Resource(Kind::Topic), topic("3", 2, &json!({}))),
             Wakes::Some { .. }
         ));
     }
@@ -451,8 +419,8 @@ mod tests {
     #[test]
     fn what_a_watch_shows_late_does_not_undo_what_was_written() {
         let mut cache = Cache::default();
-        cache.applied(Watched::Topic, topic("5", 1, &json!({ "partitions": 3 })));
-        cache.applied(Watched::Topic, topic("4", 1, &json!({})));
+        cache.applied(Watched::Resource(Kind::Topic), topic("5", 1, &json!({ "partitions": 3 })));
+        cache.applied(Watched::Resource(Kind::Topic), topic("4", 1, &json!({})));
         let all = cache.resources();
         let Some(Resource::Topic(found)) = all.iter().next().map(|(_, it)| it.as_ref().clone())
         else {
@@ -479,9 +447,9 @@ mod tests {
         };
         let mut cache = Cache::default();
         for (name, wants) in [("first", "orders"), ("second", "orders"), ("other", "payments")] {
-            cache.applied(Watched::Topic, named(name, wants));
+            cache.applied(Watched::Resource(Kind::Topic), named(name, wants));
         }
-        let woken = cache.deleted(Watched::Topic, &named("first", "orders"));
+        let woken = cache.deleted(Watched::Resource(Kind::Topic), &named("first", "orders"));
         let Wakes::Some { keys, .. } = woken else { panic!("{woken:?}") };
         assert_eq!(keys.iter().map(|it| &it.name).collect::<Vec<_>>(), ["second"]);
     }
@@ -509,15 +477,15 @@ mod tests {
         let mut cache = Cache::default();
         let mut broken = topic("1", 1, &json!({}));
         broken["spec"]["partitions"] = json!("many");
-        assert_eq!(cache.applied(Watched::Topic, broken), Wakes::Nobody);
+        assert_eq!(cache.applied(Watched::Resource(Kind::Topic), broken), Wakes::Nobody);
         assert_eq!(cache.resources().iter().count(), 0);
     }
 
     #[test]
     fn a_watch_that_began_anew_forgets_what_is_gone() {
         let mut cache = Cache::default();
-        cache.applied(Watched::Topic, topic("1", 1, &json!({})));
-        assert_eq!(cache.keep_only(Watched::Topic, &[], |_| true).len(), 1);
+        cache.applied(Watched::Resource(Kind::Topic), topic("1", 1, &json!({})));
+        assert_eq!(cache.keep_only(Watched::Resource(Kind::Topic), &[], |_| true).len(), 1);
         assert_eq!(cache.resources().iter().count(), 0);
     }
 }
