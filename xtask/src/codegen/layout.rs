@@ -16,14 +16,18 @@ const FOLDERS: [(&str, &[i16]); 14] = [
     ("topics", &[19, 20, 34, 35, 37, 43, 45, 46, 75]),
     ("settings", &[32, 33, 44, 48, 49, 74]),
     ("cluster", &[3, 18, 55, 57, 58, 60, 64, 71, 72]),
-    ("security", &[17, 29, 30, 31, 36, 38, 39, 40, 41, 50, 51]),
-    ("quorum", &[52, 53, 54, 59, 80, 81, 82, 94, 10_001, 10_002]),
-    ("controller", &[56, 62, 63, 67, 70, 73, 10_013, 10_017]),
-    ("upkeep", &[10_003, 10_004, 10_005, 10_006, 10_007, 10_008, 10_009, 10_010, 10_011]),
-    ("share", &[76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92]),
-    ("streams", &[88, 89, 93]),
+    ("security", &[17, 29, 30, 31, 36, 50, 51]),
+    ("quorum", &[80, 81, 10_001, 10_002]),
+    ("controller", &[56, 62, 63, 67, 10_013, 10_017]),
+    ("maintenance", &[10_003, 10_004, 10_005, 10_006, 10_007, 10_008, 10_009, 10_010, 10_011]),
+    ("share", &[76, 77, 78, 79, 84, 85, 90, 91, 92]),
+    ("streams", &[88, 89]),
     ("schemas", &[10_015, 10_016]),
 ];
+
+/// APIs that Klamm neither serves nor sends: delegation tokens, KRaft's own protocol, the separate share coordinator, log
+/// directory assignment and topology descriptions. They get an `ApiKey`, so that errors can name them, but no messages.
+const UNUSED_APIS: [i16; 16] = [38, 39, 40, 41, 52, 53, 54, 59, 70, 73, 82, 83, 86, 87, 93, 94];
 
 /// The messages that share one file.
 pub(super) struct Module<'a> {
@@ -34,10 +38,10 @@ pub(super) struct Module<'a> {
     pub(super) messages: Vec<(&'static str, &'a Spec)>,
 }
 
-/// Sorts messages into files.
+/// Sorts the messages that Klamm uses into files.
 pub(super) fn arrange(specs: &[Spec]) -> anyhow::Result<Vec<Module<'_>>> {
     let mut modules: Vec<Module<'_>> = Vec::new();
-    for spec in specs {
+    for spec in specs.iter().filter(|spec| spec.key.is_none_or(|key| !UNUSED_APIS.contains(&key))) {
         let (folder, inner) = place(spec).with_context(|| spec.name.clone())?;
         let ending = match inner {
             "request" => "Request",

@@ -47,7 +47,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let modules = layout::arrange(&specs)?;
     let mut stale = Vec::new();
     for (folder, files) in [
-        ("crates/wire/src/generated", emit::wire(&modules)?),
+        ("crates/wire/src/generated", emit::wire(&specs, &modules)?),
         ("crates/wire-oracle/src/generated", emit::oracle(&modules)?),
     ] {
         let folder = root.join(folder);

@@ -386,16 +386,6 @@ pub(crate) const TWINS: &[Twins] = &[
         java: Some("org.apache.kafka.common.message.AlterPartitionResponseData"),
     },
     Twins {
-        ours: ours::<wire::AssignReplicasToDirsRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::AssignReplicasToDirsRequest>()),
-        java: Some("org.apache.kafka.common.message.AssignReplicasToDirsRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::AssignReplicasToDirsResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::AssignReplicasToDirsResponse>()),
-        java: Some("org.apache.kafka.common.message.AssignReplicasToDirsResponseData"),
-    },
-    Twins {
         ours: ours::<wire::BrokerHeartbeatRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::BrokerHeartbeatRequest>()),
         java: Some("org.apache.kafka.common.message.BrokerHeartbeatRequestData"),
@@ -417,16 +407,6 @@ pub(crate) const TWINS: &[Twins] = &[
     },
     Twins { ours: ours::<wire::CommitTierRequest>(), theirs: None, java: None },
     Twins { ours: ours::<wire::CommitTierResponse>(), theirs: None, java: None },
-    Twins {
-        ours: ours::<wire::ControllerRegistrationRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::ControllerRegistrationRequest>()),
-        java: Some("org.apache.kafka.common.message.ControllerRegistrationRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::ControllerRegistrationResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::ControllerRegistrationResponse>()),
-        java: Some("org.apache.kafka.common.message.ControllerRegistrationResponseData"),
-    },
     Twins { ours: ours::<wire::DescribeReplicaLogsRequest>(), theirs: None, java: None },
     Twins { ours: ours::<wire::DescribeReplicaLogsResponse>(), theirs: None, java: None },
     Twins {
@@ -648,6 +628,24 @@ pub(crate) const TWINS: &[Twins] = &[
         theirs: Some(theirs::<kafka_protocol::messages::ResponseHeader>()),
         java: Some("org.apache.kafka.common.message.ResponseHeaderData"),
     },
+    Twins { ours: ours::<wire::BalanceClusterRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::BalanceClusterResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::CordonBrokerRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::CordonBrokerResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::DescribeBrokersRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::DescribeBrokersResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::DisruptionLeaseRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::DisruptionLeaseResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::DrainBrokerRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::DrainBrokerResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::ForgetBrokerRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::ForgetBrokerResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::RestartCheckRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::RestartCheckResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::ValidateConfigRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::ValidateConfigResponse>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::WatchMetadataRequest>(), theirs: None, java: None },
+    Twins { ours: ours::<wire::WatchMetadataResponse>(), theirs: None, java: None },
     Twins {
         ours: ours::<wire::OffsetCommitRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::OffsetCommitRequest>()),
@@ -690,38 +688,8 @@ pub(crate) const TWINS: &[Twins] = &[
         theirs: Some(theirs::<kafka_protocol::messages::AddRaftVoterResponse>()),
         java: Some("org.apache.kafka.common.message.AddRaftVoterResponseData"),
     },
-    Twins {
-        ours: ours::<wire::BeginQuorumEpochRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::BeginQuorumEpochRequest>()),
-        java: Some("org.apache.kafka.common.message.BeginQuorumEpochRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::BeginQuorumEpochResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::BeginQuorumEpochResponse>()),
-        java: Some("org.apache.kafka.common.message.BeginQuorumEpochResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::EndQuorumEpochRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::EndQuorumEpochRequest>()),
-        java: Some("org.apache.kafka.common.message.EndQuorumEpochRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::EndQuorumEpochResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::EndQuorumEpochResponse>()),
-        java: Some("org.apache.kafka.common.message.EndQuorumEpochResponseData"),
-    },
     Twins { ours: ours::<wire::FetchMetadataRequest>(), theirs: None, java: None },
     Twins { ours: ours::<wire::FetchMetadataResponse>(), theirs: None, java: None },
-    Twins {
-        ours: ours::<wire::FetchSnapshotRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::FetchSnapshotRequest>()),
-        java: Some("org.apache.kafka.common.message.FetchSnapshotRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::FetchSnapshotResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::FetchSnapshotResponse>()),
-        java: Some("org.apache.kafka.common.message.FetchSnapshotResponseData"),
-    },
     Twins { ours: ours::<wire::QuorumMessageRequest>(), theirs: None, java: None },
     Twins { ours: ours::<wire::QuorumMessageResponse>(), theirs: None, java: None },
     Twins {
@@ -733,36 +701,6 @@ pub(crate) const TWINS: &[Twins] = &[
         ours: ours::<wire::RemoveRaftVoterResponse>(),
         theirs: Some(theirs::<kafka_protocol::messages::RemoveRaftVoterResponse>()),
         java: Some("org.apache.kafka.common.message.RemoveRaftVoterResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::UnregisterControllerRequest>(),
-        theirs: None,
-        java: Some("org.apache.kafka.common.message.UnregisterControllerRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::UnregisterControllerResponse>(),
-        theirs: None,
-        java: Some("org.apache.kafka.common.message.UnregisterControllerResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::UpdateRaftVoterRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::UpdateRaftVoterRequest>()),
-        java: Some("org.apache.kafka.common.message.UpdateRaftVoterRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::UpdateRaftVoterResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::UpdateRaftVoterResponse>()),
-        java: Some("org.apache.kafka.common.message.UpdateRaftVoterResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::VoteRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::VoteRequest>()),
-        java: Some("org.apache.kafka.common.message.VoteRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::VoteResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::VoteResponse>()),
-        java: Some("org.apache.kafka.common.message.VoteResponseData"),
     },
     Twins { ours: ours::<wire::FetchSchemasRequest>(), theirs: None, java: None },
     Twins { ours: ours::<wire::FetchSchemasResponse>(), theirs: None, java: None },
@@ -789,16 +727,6 @@ pub(crate) const TWINS: &[Twins] = &[
         java: Some("org.apache.kafka.common.message.CreateAclsResponseData"),
     },
     Twins {
-        ours: ours::<wire::CreateDelegationTokenRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::CreateDelegationTokenRequest>()),
-        java: Some("org.apache.kafka.common.message.CreateDelegationTokenRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::CreateDelegationTokenResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::CreateDelegationTokenResponse>()),
-        java: Some("org.apache.kafka.common.message.CreateDelegationTokenResponseData"),
-    },
-    Twins {
         ours: ours::<wire::DeleteAclsRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::DeleteAclsRequest>()),
         java: Some("org.apache.kafka.common.message.DeleteAclsRequestData"),
@@ -819,16 +747,6 @@ pub(crate) const TWINS: &[Twins] = &[
         java: Some("org.apache.kafka.common.message.DescribeAclsResponseData"),
     },
     Twins {
-        ours: ours::<wire::DescribeDelegationTokenRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::DescribeDelegationTokenRequest>()),
-        java: Some("org.apache.kafka.common.message.DescribeDelegationTokenRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::DescribeDelegationTokenResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::DescribeDelegationTokenResponse>()),
-        java: Some("org.apache.kafka.common.message.DescribeDelegationTokenResponseData"),
-    },
-    Twins {
         ours: ours::<wire::DescribeUserScramCredentialsRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::DescribeUserScramCredentialsRequest>()),
         java: Some("org.apache.kafka.common.message.DescribeUserScramCredentialsRequestData"),
@@ -837,26 +755,6 @@ pub(crate) const TWINS: &[Twins] = &[
         ours: ours::<wire::DescribeUserScramCredentialsResponse>(),
         theirs: Some(theirs::<kafka_protocol::messages::DescribeUserScramCredentialsResponse>()),
         java: Some("org.apache.kafka.common.message.DescribeUserScramCredentialsResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::ExpireDelegationTokenRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::ExpireDelegationTokenRequest>()),
-        java: Some("org.apache.kafka.common.message.ExpireDelegationTokenRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::ExpireDelegationTokenResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::ExpireDelegationTokenResponse>()),
-        java: Some("org.apache.kafka.common.message.ExpireDelegationTokenResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::RenewDelegationTokenRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::RenewDelegationTokenRequest>()),
-        java: Some("org.apache.kafka.common.message.RenewDelegationTokenRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::RenewDelegationTokenResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::RenewDelegationTokenResponse>()),
-        java: Some("org.apache.kafka.common.message.RenewDelegationTokenResponseData"),
     },
     Twins {
         ours: ours::<wire::SaslAuthenticateRequest>(),
@@ -959,16 +857,6 @@ pub(crate) const TWINS: &[Twins] = &[
         java: Some("org.apache.kafka.common.message.DeleteShareGroupOffsetsResponseData"),
     },
     Twins {
-        ours: ours::<wire::DeleteShareGroupStateRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::DeleteShareGroupStateRequest>()),
-        java: Some("org.apache.kafka.common.message.DeleteShareGroupStateRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::DeleteShareGroupStateResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::DeleteShareGroupStateResponse>()),
-        java: Some("org.apache.kafka.common.message.DeleteShareGroupStateResponseData"),
-    },
-    Twins {
         ours: ours::<wire::DescribeShareGroupOffsetsRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::DescribeShareGroupOffsetsRequest>()),
         java: Some("org.apache.kafka.common.message.DescribeShareGroupOffsetsRequestData"),
@@ -979,16 +867,6 @@ pub(crate) const TWINS: &[Twins] = &[
         java: Some("org.apache.kafka.common.message.DescribeShareGroupOffsetsResponseData"),
     },
     Twins {
-        ours: ours::<wire::InitializeShareGroupStateRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::InitializeShareGroupStateRequest>()),
-        java: Some("org.apache.kafka.common.message.InitializeShareGroupStateRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::InitializeShareGroupStateResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::InitializeShareGroupStateResponse>()),
-        java: Some("org.apache.kafka.common.message.InitializeShareGroupStateResponseData"),
-    },
-    Twins {
         ours: ours::<wire::ReadShareGroupStateRequest>(),
         theirs: Some(theirs::<kafka_protocol::messages::ReadShareGroupStateRequest>()),
         java: Some("org.apache.kafka.common.message.ReadShareGroupStateRequestData"),
@@ -997,16 +875,6 @@ pub(crate) const TWINS: &[Twins] = &[
         ours: ours::<wire::ReadShareGroupStateResponse>(),
         theirs: Some(theirs::<kafka_protocol::messages::ReadShareGroupStateResponse>()),
         java: Some("org.apache.kafka.common.message.ReadShareGroupStateResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::ReadShareGroupStateSummaryRequest>(),
-        theirs: Some(theirs::<kafka_protocol::messages::ReadShareGroupStateSummaryRequest>()),
-        java: Some("org.apache.kafka.common.message.ReadShareGroupStateSummaryRequestData"),
-    },
-    Twins {
-        ours: ours::<wire::ReadShareGroupStateSummaryResponse>(),
-        theirs: Some(theirs::<kafka_protocol::messages::ReadShareGroupStateSummaryResponse>()),
-        java: Some("org.apache.kafka.common.message.ReadShareGroupStateSummaryResponseData"),
     },
     Twins {
         ours: ours::<wire::ShareAcknowledgeRequest>(),
@@ -1077,20 +945,6 @@ pub(crate) const TWINS: &[Twins] = &[
         ours: ours::<wire::StreamsGroupHeartbeatResponse>(),
         theirs: None,
         java: Some("org.apache.kafka.common.message.StreamsGroupHeartbeatResponseData"),
-    },
-    Twins {
-        ours: ours::<wire::StreamsGroupTopologyDescriptionUpdateRequest>(),
-        theirs: None,
-        java: Some(
-            "org.apache.kafka.common.message.StreamsGroupTopologyDescriptionUpdateRequestData",
-        ),
-    },
-    Twins {
-        ours: ours::<wire::StreamsGroupTopologyDescriptionUpdateResponse>(),
-        theirs: None,
-        java: Some(
-            "org.apache.kafka.common.message.StreamsGroupTopologyDescriptionUpdateResponseData",
-        ),
     },
     Twins {
         ours: ours::<wire::AlterPartitionReassignmentsRequest>(),
@@ -1282,22 +1136,4 @@ pub(crate) const TWINS: &[Twins] = &[
         theirs: Some(theirs::<kafka_protocol::messages::WriteTxnMarkersResponse>()),
         java: Some("org.apache.kafka.common.message.WriteTxnMarkersResponseData"),
     },
-    Twins { ours: ours::<wire::BalanceClusterRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::BalanceClusterResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::CordonBrokerRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::CordonBrokerResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::DescribeBrokersRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::DescribeBrokersResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::DisruptionLeaseRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::DisruptionLeaseResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::DrainBrokerRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::DrainBrokerResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::ForgetBrokerRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::ForgetBrokerResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::RestartCheckRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::RestartCheckResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::ValidateConfigRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::ValidateConfigResponse>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::WatchMetadataRequest>(), theirs: None, java: None },
-    Twins { ours: ours::<wire::WatchMetadataResponse>(), theirs: None, java: None },
 ];

@@ -4,18 +4,12 @@ use std::fmt::Write as _;
 
 use anyhow::Context;
 
-use super::super::layout::Module;
 use super::super::spec::{Kind, Spec};
 use super::GENERATED;
 
 /// `generated/api_key.rs`.
-pub(super) fn api_key(modules: &[Module<'_>]) -> anyhow::Result<String> {
-    let mut requests: Vec<&Spec> = modules
-        .iter()
-        .flat_map(|module| &module.messages)
-        .map(|(_, spec)| *spec)
-        .filter(|spec| spec.kind == Kind::Request)
-        .collect();
+pub(super) fn api_key(specs: &[Spec]) -> anyhow::Result<String> {
+    let mut requests: Vec<&Spec> = specs.iter().filter(|spec| spec.kind == Kind::Request).collect();
     requests.sort_by_key(|spec| spec.key);
     let (mut variants, mut all, mut facts) = (String::new(), String::new(), String::new());
     for spec in requests {
@@ -38,11 +32,11 @@ pub(super) fn api_key(modules: &[Module<'_>]) -> anyhow::Result<String> {
         );
     }
     Ok(format!(
-        "//! Every API: Kafka's, and ours from 10000 up. {GENERATED}\n\n\
-         /// What a request asks for. Numbers from 10000 up are Klamm's own.\n\
+        "//! The API keys of Kafka and Klamm. {GENERATED}\n\n\
+         /// The type of a request. Numbers from 10000 up are Klamm's own.\n\
          #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]\n\
          #[repr(i16)]\npub enum ApiKey {{\n{variants}}}\n\n\
-         /// What the specifications say of one API.\n\
+         /// The name and versions of one API.\n\
          #[derive(Clone, Copy, Debug, PartialEq, Eq)]\n\
          pub(crate) struct Facts {{\n\
          pub(crate) name: &'static str,\npub(crate) first: i16,\npub(crate) last: i16,\n\

@@ -2,26 +2,20 @@
 
 pub mod allocate_producer_ids;
 pub mod alter_partition;
-pub mod assign_replicas_to_dirs;
 pub mod broker_heartbeat;
 pub mod broker_registration;
 pub mod commit_tier;
-pub mod controller_registration;
 pub mod describe_replica_logs;
 
 pub use allocate_producer_ids::request::AllocateProducerIdsRequest;
 pub use allocate_producer_ids::response::AllocateProducerIdsResponse;
 pub use alter_partition::request::AlterPartitionRequest;
 pub use alter_partition::response::AlterPartitionResponse;
-pub use assign_replicas_to_dirs::request::AssignReplicasToDirsRequest;
-pub use assign_replicas_to_dirs::response::AssignReplicasToDirsResponse;
 pub use broker_heartbeat::request::BrokerHeartbeatRequest;
 pub use broker_heartbeat::response::BrokerHeartbeatResponse;
 pub use broker_registration::request::BrokerRegistrationRequest;
 pub use broker_registration::response::BrokerRegistrationResponse;
 pub use commit_tier::request::CommitTierRequest;
 pub use commit_tier::response::CommitTierResponse;
-pub use controller_registration::request::ControllerRegistrationRequest;
-pub use controller_registration::response::ControllerRegistrationResponse;
 pub use describe_replica_logs::request::DescribeReplicaLogsRequest;
 pub use describe_replica_logs::response::DescribeReplicaLogsResponse;

@@ -2,11 +2,8 @@
 
 pub mod alter_share_group_offsets;
 pub mod delete_share_group_offsets;
-pub mod delete_share_group_state;
 pub mod describe_share_group_offsets;
-pub mod initialize_share_group_state;
 pub mod read_share_group_state;
-pub mod read_share_group_state_summary;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;
@@ -17,16 +14,10 @@ pub use alter_share_group_offsets::request::AlterShareGroupOffsetsRequest;
 pub use alter_share_group_offsets::response::AlterShareGroupOffsetsResponse;
 pub use delete_share_group_offsets::request::DeleteShareGroupOffsetsRequest;
 pub use delete_share_group_offsets::response::DeleteShareGroupOffsetsResponse;
-pub use delete_share_group_state::request::DeleteShareGroupStateRequest;
-pub use delete_share_group_state::response::DeleteShareGroupStateResponse;
 pub use describe_share_group_offsets::request::DescribeShareGroupOffsetsRequest;
 pub use describe_share_group_offsets::response::DescribeShareGroupOffsetsResponse;
-pub use initialize_share_group_state::request::InitializeShareGroupStateRequest;
-pub use initialize_share_group_state::response::InitializeShareGroupStateResponse;
 pub use read_share_group_state::request::ReadShareGroupStateRequest;
 pub use read_share_group_state::response::ReadShareGroupStateResponse;
-pub use read_share_group_state_summary::request::ReadShareGroupStateSummaryRequest;
-pub use read_share_group_state_summary::response::ReadShareGroupStateSummaryResponse;
 pub use share_acknowledge::request::ShareAcknowledgeRequest;
 pub use share_acknowledge::response::ShareAcknowledgeResponse;
 pub use share_fetch::request::ShareFetchRequest;

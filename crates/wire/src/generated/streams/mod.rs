@@ -2,11 +2,8 @@
 
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
-pub mod streams_group_topology_description_update;
 
 pub use streams_group_describe::request::StreamsGroupDescribeRequest;
 pub use streams_group_describe::response::StreamsGroupDescribeResponse;
 pub use streams_group_heartbeat::request::StreamsGroupHeartbeatRequest;
 pub use streams_group_heartbeat::response::StreamsGroupHeartbeatResponse;
-pub use streams_group_topology_description_update::request::StreamsGroupTopologyDescriptionUpdateRequest;
-pub use streams_group_topology_description_update::response::StreamsGroupTopologyDescriptionUpdateResponse;
