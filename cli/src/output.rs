@@ -9,6 +9,8 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 
+pub(crate) use diagnostics::text::{age, bytes, counted, printable};
+
 /// How results are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
@@ -78,14 +80,19 @@ pub(crate) fn warning(text: impl std::fmt::Display) {
     note(format_args!("warning: {}", printable(&text.to_string())));
 }
 
-/// Replaces control characters with spaces. Clients choose group and client ids, which may contain terminal escapes.
-pub(crate) fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
-}
-
 /// As [`printable`], but keeps line breaks.
 pub(crate) fn printable_lines(text: impl std::fmt::Display) -> String {
     text.to_string().replace(|c: char| c.is_control() && c != '\n', " ")
+}
+
+/// A bar that shows how many of `count` are done, and a message; nobody sees it but a person.
+pub(crate) fn progress(count: u64, of_what: &str) -> ProgressBar {
+    if !io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let style =
+        ProgressStyle::with_template(&format!("{{wide_bar}} {{pos}}/{{len}} {of_what} {{msg}}"));
+    ProgressBar::new(count).with_style(style.expect("the template is a constant"))
 }
 
 /// Asks the user a question; `None` if there is no terminal.
@@ -97,16 +104,6 @@ pub(crate) fn prompt(question: impl std::fmt::Display) -> Result<Option<String>,
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(Some(answer.trim().to_owned()))
-}
-
-/// A bar that shows how many of `count` are done, and a message; nobody sees it but a person.
-pub(crate) fn progress(count: u64, of_what: &str) -> ProgressBar {
-    if !io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let style =
-        ProgressStyle::with_template(&format!("{{wide_bar}} {{pos}}/{{len}} {of_what} {{msg}}"));
-    ProgressBar::new(count).with_style(style.expect("the template is a constant"))
 }
 
 /// What is left of a long name at least.
@@ -179,42 +176,11 @@ impl Table {
     }
 }
 
-/// `1 partition`, `2 partitions`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
-}
-
-/// Bytes for people: `1.5 MiB`.
-pub(crate) fn bytes(count: i64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if count < 1024 {
-        return format!("{count} B");
-    }
-    let mut amount = count as f64 / 1024.0;
-    let mut unit = 0;
-    while amount >= 1024.0 && unit + 1 < UNITS.len() {
-        amount /= 1024.0;
-        unit += 1;
-    }
-    format!("{amount:.1} {}", UNITS[unit])
-}
-
 /// Milliseconds since the Unix epoch as RFC 3339.
 pub(crate) fn time(ms: i64) -> String {
     match jiff::Timestamp::from_millisecond(ms) {
         Ok(at) => at.to_string(),
         Err(_) => ms.to_string(),
-    }
-}
-
-/// About how long, in the largest unit of which there are two.
-pub(crate) fn age(ms: i64) -> String {
-    const UNITS: [(i64, &str); 3] =
-        [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
-    let unit = UNITS.iter().find(|(unit, _)| ms >= 2 * unit);
-    match unit {
-        Some((unit, name)) => format!("{} {name}", ms / unit),
-        None => format!("{} seconds", ms.max(0) / 1000),
     }
 }
 

@@ -46,38 +46,19 @@ struct Stored {
     file_errors: Vec<String>,
 }
 
-/// A resource as JSON.
-pub(crate) fn to_value(resource: &Resource) -> Value {
-    let value = match resource {
-        Resource::Cluster(it) => serde_json::to_value(it),
-        Resource::Topic(it) => serde_json::to_value(it),
-        Resource::User(it) => serde_json::to_value(it),
-        Resource::Schema(it) => serde_json::to_value(it),
-        Resource::ConsumerGroup(it) => serde_json::to_value(it),
-    };
-    value.expect("a resource is made of strings, numbers and maps")
-}
-
 /// A resource from JSON, if it is one.
 pub(crate) fn from_value(value: Value) -> Option<Resource> {
     let kind = value.get("kind")?.as_str()?.to_owned();
     let kind = Kind::ALL.into_iter().find(|it| it.as_str() == kind)?;
-    let resource = match kind {
-        Kind::Cluster => Resource::Cluster(serde_json::from_value(value).ok()?),
-        Kind::Topic => Resource::Topic(serde_json::from_value(value).ok()?),
-        Kind::User => Resource::User(serde_json::from_value(value).ok()?),
-        Kind::Schema => Resource::Schema(serde_json::from_value(value).ok()?),
-        Kind::ConsumerGroup => Resource::ConsumerGroup(serde_json::from_value(value).ok()?),
-    };
-    Some(resource)
+    Resource::from_json(kind, value).ok()
 }
 
 impl StatusFile {
     /// The file's text.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let stored = Stored {
-            resources: self.resources.iter().map(to_value).collect(),
-            deleted: self.deleted.iter().map(to_value).collect(),
+            resources: self.resources.iter().map(Resource::to_json).collect(),
+            deleted: self.deleted.iter().map(Resource::to_json).collect(),
             unmanaged: self.unmanaged.clone(),
             problems: self.problems.clone(),
             file_errors: self.file_errors.clone(),

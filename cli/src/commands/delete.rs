@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crds::{Key, Kind, Resource};
-use operator::cluster::cluster_key;
 use operator::tenancy::deletes_data;
 use world::{Disk, World};
 
@@ -43,13 +42,7 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<(), Failure> {
     let world = session::world();
     let mut by_dir: BTreeMap<PathBuf, Vec<Key>> = BTreeMap::new();
     for resource in files::Files::open(&args.file)?.declared().into_values() {
-        let cluster = match &resource {
-            Resource::Cluster(_) => resource.key().name,
-            Resource::Topic(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
-            Resource::User(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
-            Resource::Schema(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
-            Resource::ConsumerGroup(it) => cluster_key(&it.spec.cluster_ref, &it.metadata).name,
-        };
+        let cluster = resource.cluster_key().name;
         let dir = args.data_dir.clone().unwrap_or_else(|| data_dir_of(&cluster));
         by_dir.entry(dir).or_default().push(resource.key());
     }
@@ -94,14 +87,15 @@ fn known(disk: &dyn Disk, dir: &Path, keys: Vec<Key>) -> Result<Vec<Key>, Failur
              `klamm group delete`",
         ));
     }
-    let is_protected = |it: &&Resource| it.deletion_protection() == Some(true);
+    let is_protected = |it: &&Resource| it.policy().deletion_protection() == Some(true);
     let mut protected = file.resources.iter().filter(is_protected).map(Resource::key);
     if let Some(key) = protected.find(|key| keys.contains(key)) {
         return Err(Failure::new(format!("{key} is protected from deletion; nothing was deleted"))
             .hint("if you mean to delete it, set spec.deletionProtection to false first"));
     }
     if file.resources.iter().filter(is_protected).any(|it| it.kind() == Kind::Cluster) {
-        let inherits = |it: &&Resource| it.deletion_protection().is_none() && deletes_data(it);
+        let inherits =
+            |it: &&Resource| it.policy().deletion_protection().is_none() && deletes_data(it);
         for key in file.resources.iter().filter(inherits).map(Resource::key) {
             if keys.contains(&key) {
                 output::warning(format_args!(
@@ -127,9 +121,7 @@ async fn wait(world: &World, dir: &Path, keys: &[Key], timeout: Duration) -> Res
         let left = keys.iter().find(|key| match key.kind {
             // Once no broker runs, nobody writes the file.
             Kind::Cluster => status_file::is_running(&*world.disk, dir),
-            Kind::Topic | Kind::ConsumerGroup | Kind::User | Kind::Schema => {
-                there.iter().any(|it| it.key() == **key)
-            }
+            _ => there.iter().any(|it| it.key() == **key),
         });
         match left {
             None if !is_asked => break,

@@ -87,7 +87,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<(), Failure> {
     }
     match args.output {
         Format::Json => {
-            let items: Vec<_> = wanted.iter().map(|(_, it)| status_file::to_value(it)).collect();
+            let items: Vec<_> = wanted.iter().map(|(_, it)| Resource::to_json(it)).collect();
             output::json(&items)
         }
         Format::Text => print(&wanted),

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use operator::platform::kubernetes::{self, Options};
+use operator::kubernetes::{self, Options};
 
 use crate::failure::Failure;
 use crate::{output, session};

@@ -2,12 +2,13 @@
 
 use client::admin::TransactionListing;
 use client::{Admin, TopicPartition, TransactionOptions, TransactionalProducer};
+use diagnostics::shell;
 use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::options::Connect;
 use crate::output::{self, Format, FormatParser, Table, printable};
-use crate::{session, shell};
+use crate::session;
 
 const STATES: [&str; 6] =
     ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"];

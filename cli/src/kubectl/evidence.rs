@@ -2,15 +2,16 @@
 //! that is looked at may be unwell: what cannot be had is noted, and the rest is looked at all the same.
 
 use crds::Condition;
+use diagnostics::facts::http::{self, Page};
+use diagnostics::facts::{Facts, ResourceFacts};
 use operator::cluster::render::{CLUSTER_LABEL, HTTP_PORT};
 use serde_json::Value;
 
 use super::forward;
 use super::program::{Kubectl, name_of, text};
 use crate::commands::doctor::{self, ExamineArgs};
-use crate::facts::http::{self, Page};
-use crate::facts::{Facts, LookArgs, ResourceFacts};
 use crate::failure::Failure;
+use crate::look::LookArgs;
 use crate::session;
 
 /// All that was found out.
@@ -125,7 +126,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::facts::BrokerFacts;
+    use diagnostics::facts::BrokerFacts;
 
     #[test]
     fn a_pod_tells_the_image_and_the_time_of_its_broker() {

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
-
-use crate::facts::rows::{self, GroupRow, TopicRow};
-use crate::facts::{self, Facts};
+use diagnostics::facts::rows::{self, GroupRow, TopicRow};
+use diagnostics::facts::{self, Facts};
 
 /// How often figures are taken; longer with many partitions.
 const EVERY: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use crds::topic::TopicReason;
 use crds::{Condition, FieldError, Key, Kind, Resource};
 use serde_json::json;
 
-use crate::status_file::{from_value, to_value};
+use crate::status_file::from_value;
 
 /// All resources that we know.
 #[derive(Default)]
@@ -105,7 +105,7 @@ impl Resources {
     fn delete(&mut self, key: &Key, now: &str) -> bool {
         let found = self.managed.get(key).or_else(|| self.unmanaged.get(key));
         let Some(found) = found.filter(|it| !is_being_deleted(it)) else { return false };
-        let mut value = to_value(found);
+        let mut value = Resource::to_json(found);
         value["metadata"]["deletionTimestamp"] = json!(now);
         let Some(marked) = from_value(value) else { return false };
         self.unmanaged.remove(key);
@@ -127,7 +127,7 @@ impl Resources {
     pub(super) fn write_status(&mut self, resource: &Resource) {
         // A spec that changed meanwhile stays; its status comes with the next pass.
         if let Some(known) = self.managed.get_mut(&resource.key()) {
-            copy_status(resource, known);
+            known.copy_status(resource);
             self.is_changed = true;
         }
     }
@@ -178,13 +178,7 @@ impl Resources {
 /// Reports that the resource is not as its file declares. On Kubernetes, `kubectl apply` would have failed instead.
 fn mark_rejected(resource: &mut Resource, why: &str, at: &str) {
     let observed_generation = resource.meta().generation;
-    let all = match resource {
-        Resource::Cluster(it) => &mut it.status.get_or_insert_default().conditions,
-        Resource::Topic(it) => &mut it.status.get_or_insert_default().conditions,
-        Resource::User(it) => &mut it.status.get_or_insert_default().conditions,
-        Resource::Schema(it) => &mut it.status.get_or_insert_default().conditions,
-        Resource::ConsumerGroup(it) => &mut it.status.get_or_insert_default().conditions,
-    };
+    let all = resource.conditions_mut();
     for (type_, holds) in [(READY, false), (STALLED, true)] {
         let condition = Condition {
             type_: type_.to_owned(),
@@ -215,27 +209,11 @@ fn merged(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<Fie
         new.meta_mut().generation = Some(1);
         return Ok(new);
     };
-    let errors = match (old, &new) {
-        (Resource::Cluster(old), Resource::Cluster(new)) => crds::validate(Some(&**old), &**new),
-        (Resource::Topic(old), Resource::Topic(new)) => crds::validate(Some(&**old), &**new),
-        (Resource::User(old), Resource::User(new)) => crds::validate(Some(&**old), &**new),
-        (Resource::Schema(old), Resource::Schema(new)) => crds::validate(Some(&**old), &**new),
-        (Resource::ConsumerGroup(old), Resource::ConsumerGroup(new)) => {
-            crds::validate(Some(&**old), &**new)
-        }
-        (
-            Resource::Cluster(_)
-            | Resource::Topic(_)
-            | Resource::ConsumerGroup(_)
-            | Resource::User(_)
-            | Resource::Schema(_),
-            _,
-        ) => Vec::new(),
-    };
+    let errors = new.validate_update(old);
     if !errors.is_empty() {
         return Err(errors);
     }
-    copy_status(old, &mut new);
+    new.copy_status(old);
     let generation = old.meta().generation.unwrap_or(1);
     let deletion = old.meta().deletion_timestamp.clone();
     let meta = new.meta_mut();
@@ -245,26 +223,6 @@ fn merged(old: Option<&Resource>, mut new: Resource) -> Result<Resource, Vec<Fie
         new.meta_mut().generation = Some(generation + 1);
     }
     Ok(new)
-}
-
-fn copy_status(from: &Resource, to: &mut Resource) {
-    match (from, to) {
-        (Resource::Cluster(from), Resource::Cluster(to)) => to.status.clone_from(&from.status),
-        (Resource::Topic(from), Resource::Topic(to)) => to.status.clone_from(&from.status),
-        (Resource::User(from), Resource::User(to)) => to.status.clone_from(&from.status),
-        (Resource::Schema(from), Resource::Schema(to)) => to.status.clone_from(&from.status),
-        (Resource::ConsumerGroup(from), Resource::ConsumerGroup(to)) => {
-            to.status.clone_from(&from.status);
-        }
-        (
-            Resource::Cluster(_)
-            | Resource::Topic(_)
-            | Resource::ConsumerGroup(_)
-            | Resource::User(_)
-            | Resource::Schema(_),
-            _,
-        ) => {}
-    }
 }
 
 #[cfg(test)]

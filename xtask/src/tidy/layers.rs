@@ -18,6 +18,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("storage", &["engine", "wire", "world", "config"]),
     ("auth", &["world", "patterns"]),
     ("client", &["auth", "wire", "world"]),
+    ("diagnostics", &["client", "crds", "wire", "world"]),
     ("bucket", &["config", "world"]),
     (
         "broker",
@@ -41,6 +42,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "auth",
             "broker",
             "operator",
+            "diagnostics",
             "patterns",
             "bucket",
             "crds",

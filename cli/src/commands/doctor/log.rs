@@ -3,11 +3,12 @@
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 
+use diagnostics::shell;
 use storage::dump::{self, Line};
 use wire::record::TimestampType;
 
 use crate::failure::Failure;
-use crate::{output, session, shell};
+use crate::{output, session};
 
 const DIRECTORY_HINT: &str = "specify a partition directory, such as .klamm/demo/orders-0";
 

@@ -8,17 +8,16 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use diagnostics::facts::Facts;
+use diagnostics::findings::{Finding, Urgency, findings};
 use serde_json::json;
 
 use crate::commands::report;
-use crate::facts::{Facts, LookArgs};
 use crate::failure::Failure;
+use crate::look::LookArgs;
 use crate::output::{self, Format, FormatParser, counted};
 
-mod findings;
 mod log;
-
-use findings::{Finding, Urgency, findings};
 
 /// Say what is wrong with a cluster, and what mends it.
 #[derive(Debug, clap::Args)]

@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 
+use diagnostics::facts::Facts;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -11,7 +12,6 @@ use serde_json::Value;
 use world::Disk;
 
 use super::redaction::Redaction;
-use crate::facts::Facts;
 use crate::failure::Failure;
 use crate::{output, user_file};
 

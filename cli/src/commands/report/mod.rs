@@ -8,8 +8,8 @@
 use std::path::PathBuf;
 
 use crate::commands::doctor;
-use crate::facts::{Facts, LookArgs};
 use crate::failure::Failure;
+use crate::look::LookArgs;
 use crate::{output, session};
 
 mod bundle;
@@ -18,6 +18,7 @@ mod words;
 
 use bundle::Written;
 pub(crate) use bundle::{Bundle, facts_of};
+use diagnostics::facts::Facts;
 use redaction::{Redaction, numbered};
 
 /// Create a support bundle.

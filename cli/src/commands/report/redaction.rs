@@ -15,10 +15,9 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use diagnostics::facts::Facts;
 use regex_lite::Regex;
 use serde_json::{Map, Value, json};
-
-use crate::facts::Facts;
 
 const HIDDEN: &str = "[hidden]";
 /// What names of secrets have in common, however their words are divided.

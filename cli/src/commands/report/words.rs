@@ -1,7 +1,8 @@
 //! The metadata of a cluster in words: who is there, who votes, what each topic has, who leads it, who reads it.
 
-use crate::facts::rows;
-use crate::facts::{Facts, PartitionFacts};
+use diagnostics::facts::rows;
+use diagnostics::facts::{Facts, PartitionFacts};
+
 use crate::output::{self, Table};
 
 /// A text of some tables.
@@ -123,7 +124,7 @@ fn groups(facts: &Facts) -> Table {
 #[cfg(test)]
 mod tests {
     use super::metadata;
-    use crate::facts::{Facts, PartitionFacts, TopicFacts};
+    use diagnostics::facts::{Facts, PartitionFacts, TopicFacts};
 
     #[test]
     fn a_partition_tells_who_holds_it_and_what_is_wrong() {

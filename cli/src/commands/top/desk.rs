@@ -1,9 +1,9 @@
 //! What a person has chosen to see, and what the keys do.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use diagnostics::facts::Facts;
 
 use super::sheet::{self, Sheet};
-use crate::facts::Facts;
 use crate::output::{self, counted};
 use crate::screen::{Line, Tone};
 
@@ -132,7 +132,7 @@ pub(super) fn head(facts: &Facts) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::{BrokerFacts, GroupFacts, TopicFacts};
+    use diagnostics::facts::{BrokerFacts, GroupFacts, TopicFacts};
 
     fn facts(topics: usize) -> Facts {
         let up = BrokerFacts { is_up: true, is_serving: true, ..Default::default() };

@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use client::{Admin, Error};
+use diagnostics::facts::{self, Facts, rows, standing};
 use serde_json::json;
 
-use crate::facts::{self, Facts, rows, standing};
 use crate::failure::Failure;
 use crate::options::{self, Connect};
 use crate::output::{self, Format, FormatParser};

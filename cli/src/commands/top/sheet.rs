@@ -2,8 +2,9 @@
 
 use std::cmp::Ordering;
 
-use crate::facts::rows::{self, BrokerRow, GroupRow, TopicRow};
-use crate::facts::{COMMITS_WITHIN_MS, Facts};
+use diagnostics::facts::rows::{self, BrokerRow, GroupRow, TopicRow};
+use diagnostics::facts::{COMMITS_WITHIN_MS, Facts};
+
 use crate::output::{self, Table};
 
 /// A table, and which of its rows a person should look at.
@@ -171,7 +172,7 @@ fn compare(a: &Cell, b: &Cell) -> Ordering {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::{GroupFacts, MemberFacts, OffsetFacts, PartitionFacts, TopicFacts};
+    use diagnostics::facts::{GroupFacts, MemberFacts, OffsetFacts, PartitionFacts, TopicFacts};
 
     fn sheet(rows: &[(&str, f64)]) -> Sheet {
         let row = |(name, lag): &(&str, f64)| {

@@ -29,15 +29,16 @@ const STATE_MEMORY: [(&str, &str); 5] = [
 
 /// What was answered.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Page {
-    pub(crate) text: String,
+pub struct Page {
+    /// The response body.
+    pub text: String,
     /// How far the clock there is ahead of ours, if the answer says when it was given.
-    pub(crate) clock_ahead_ms: Option<i64>,
+    pub clock_ahead_ms: Option<i64>,
 }
 
 impl Page {
     /// Notes what only its page tells of a broker.
-    pub(crate) fn tell(&self, broker: &mut BrokerFacts) {
+    pub fn tell(&self, broker: &mut BrokerFacts) {
         broker.clock_ahead_ms = self.clock_ahead_ms;
         broker.old_clients = self.text.lines().filter_map(old_client).collect();
         let partition =
@@ -99,7 +100,7 @@ impl Page {
 /// The value of the label `name` in `a="1",b="2"`.
 fn label(labels: &str, name: &str) -> Option<String> {
     // Values are quoted like JSON strings, but may contain raw control characters.
-    let labels = crate::output::printable(labels);
+    let labels = crate::text::printable(labels);
     let mut rest = labels.as_str();
     loop {
         let (key, after) = rest.split_once('=')?;
@@ -121,7 +122,7 @@ fn old_client(line: &str) -> Option<(String, String)> {
 ///
 /// # Errors
 /// What went wrong, for people.
-pub(crate) async fn metrics(world: &World, host: &str, port: u16) -> Result<Page, String> {
+pub async fn metrics(world: &World, host: &str, port: u16) -> Result<Page, String> {
     let before_ms = world.clock.wall_ms();
     let answer = tokio::select! {
         biased;
@@ -151,7 +152,7 @@ fn read(response: Response<String>, asked_ms: i64) -> Result<Page, String> {
 }
 
 /// The pages of the brokers that serve them where this machine can ask, by broker. Notes what they tell.
-pub(crate) async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
+pub async fn pages(world: &World, facts: &mut Facts) -> BTreeMap<i32, String> {
     let ways = facts.brokers.iter().filter(|(_, broker)| broker.is_serving).map(|(id, broker)| {
         (*id, broker.settings.get(LISTENER).and_then(|listener| way(&broker.address, listener)))
     });
@@ -185,7 +186,7 @@ fn way(address: &str, listener: &str) -> Option<(String, u16)> {
 }
 
 /// Whether only the same machine can reach `host`.
-pub(crate) fn is_loopback(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 

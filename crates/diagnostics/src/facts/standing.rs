@@ -13,7 +13,6 @@ use super::load::{add_offsets, load};
 use super::{
     BrokerFacts, Facts, LeaseFacts, LevelFacts, OffsetFacts, PartitionFacts, TopicFacts, VoterFacts,
 };
-use crate::output;
 
 /// Topic settings that are known also where they hold their defaults, since findings look at them.
 const LOOKED_AT: [&str; 6] = [
@@ -25,15 +24,20 @@ const LOOKED_AT: [&str; 6] = [
     "retention.ms",
 ];
 
-/// Looks twice, so long apart, and asks for all that there is to know.
+/// Takes two samples, `watch` apart, and adds everything else that the Kafka API reports. `on_progress` receives the elapsed
+/// time once a second.
 ///
 /// # Errors
-/// When nobody says what there is.
-pub(crate) async fn gather(admin: &Admin, watch: Duration) -> Result<Facts, Error> {
+/// No broker returns the cluster metadata.
+pub async fn gather(
+    admin: &Admin,
+    watch: Duration,
+    on_progress: impl Fn(Duration),
+) -> Result<Facts, Error> {
     let mut before = None;
     if !watch.is_zero() {
         before = Some(load(admin, usize::MAX).await?);
-        wait(admin, watch).await;
+        wait(admin, watch, on_progress).await;
     }
     let mut facts = load(admin, usize::MAX).await?;
     if let Some(before) = before {
@@ -67,15 +71,13 @@ pub(crate) async fn gather(admin: &Admin, watch: Duration) -> Result<Facts, Erro
     Ok(facts)
 }
 
-async fn wait(admin: &Admin, watch: Duration) {
+async fn wait(admin: &Admin, watch: Duration, on_progress: impl Fn(Duration)) {
     let clock = &admin.cluster().world().clock;
     let until = clock.tick() + watch;
-    let bar = output::progress(watch.as_secs(), "s: sampling throughput and group progress");
     while clock.tick() < until {
-        bar.set_position(watch.saturating_sub(until.saturating_sub(clock.tick())).as_secs());
+        on_progress(watch.saturating_sub(until.saturating_sub(clock.tick())));
         clock.sleep_until(until.min(clock.tick() + Duration::from_secs(1))).await;
     }
-    bar.finish_and_clear();
 }
 
 async fn add_moves(admin: &Admin, facts: &mut Facts) {
@@ -136,7 +138,7 @@ fn voter(of: client::admin::VoterFacts) -> VoterFacts {
 ///
 /// # Errors
 /// When nobody answers Klamm's own requests.
-pub(crate) async fn add_brokers(admin: &Admin, facts: &mut Facts) -> Result<(), Error> {
+pub async fn add_brokers(admin: &Admin, facts: &mut Facts) -> Result<(), Error> {
     admin.describe_brokers().await?.iter().for_each(|found| note(facts, found));
     Ok(())
 }
@@ -184,7 +186,7 @@ fn levels(of: &FeatureFacts) -> LevelFacts {
 }
 
 /// Adds how old the first record is that each group has not read, where it lags.
-pub(crate) async fn add_delays(admin: &Admin, facts: &mut Facts) {
+pub async fn add_delays(admin: &Admin, facts: &mut Facts) {
     for name in facts.groups.keys().cloned().collect::<Vec<_>>() {
         let lagging: BTreeMap<TopicPartition, i64> = facts.groups[&name]
             .offsets

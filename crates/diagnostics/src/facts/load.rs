@@ -18,7 +18,7 @@ use super::{
 ///
 /// # Errors
 /// When nobody says what there is.
-pub(crate) async fn load(admin: &Admin, groups_max: usize) -> Result<Facts, Error> {
+pub async fn load(admin: &Admin, groups_max: usize) -> Result<Facts, Error> {
     let metadata = admin.topics(None).await?;
     let clock = &admin.cluster().world().clock;
     let broker = |(id, broker): (&i32, &Broker)| (*id, serving(broker));

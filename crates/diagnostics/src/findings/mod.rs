@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::facts::Facts;
-use crate::output::{counted, printable};
+use crate::text::{counted, printable};
 
 mod availability;
 mod bucket;
@@ -53,7 +53,7 @@ mod versions;
 /// How soon somebody should do something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Urgency {
+pub enum Urgency {
     /// Clients are refused, or records are lost.
     Now,
     /// It will come to that, or the next loss brings it about.
@@ -75,15 +75,15 @@ impl std::fmt::Display for Urgency {
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Finding {
+pub struct Finding {
     /// How soon to act.
-    pub(crate) urgency: Urgency,
+    pub urgency: Urgency,
     /// What kind of thing it is, for programs; it does not change.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// What is wrong, with names and numbers.
-    pub(crate) problem: String,
+    pub problem: String,
     /// The command or the setting that mends it.
-    pub(crate) remedy: String,
+    pub remedy: String,
 }
 
 impl Finding {
@@ -103,7 +103,7 @@ impl Finding {
 }
 
 /// All that is wrong, the most urgent first.
-pub(crate) fn findings(facts: &Facts) -> Vec<Finding> {
+pub fn findings(facts: &Facts) -> Vec<Finding> {
     let subjects: [fn(&Facts) -> Vec<Finding>; _] = [
         availability::find,
         logs::find,

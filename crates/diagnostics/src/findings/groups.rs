@@ -2,7 +2,7 @@
 
 use super::{Finding, Urgency, command, counted, some};
 use crate::facts::{COMMITS_WITHIN_MS, Facts, GroupFacts, OffsetFacts};
-use crate::output;
+use crate::text;
 
 /// A reader that goes on has nothing that old left to read.
 const STALLED_AFTER_MS: i64 = 60_000;
@@ -131,7 +131,7 @@ fn stalled(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding> {
         format!(
             "group {name} is stalled in {} while new records arrive, {} behind: {}",
             counted(names.len(), "partition"),
-            output::age(behind),
+            text::age(behind),
             some(&names)
         ),
         format!(

@@ -15,14 +15,19 @@ const PARTITIONS_MAX: usize = 200;
 /// The oldest open transaction of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct TransactionFacts {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) producer_id: i64,
-    pub(crate) first_offset: i64,
+pub struct TransactionFacts {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The producer that owns the transaction.
+    pub producer_id: i64,
+    /// The offset of its first record in this partition.
+    pub first_offset: i64,
     /// `None` if the transaction is hanging: no coordinator will end it.
-    pub(crate) transactional_id: Option<String>,
-    pub(crate) started_ms: Option<i64>,
+    pub transactional_id: Option<String>,
+    /// When it started, if the coordinator knows it.
+    pub started_ms: Option<i64>,
 }
 
 /// Fills [`Facts::transactions`].

@@ -3,8 +3,8 @@
 use super::{Finding, Urgency, command};
 use crate::facts::Facts;
 use crate::facts::transactions::TransactionFacts;
-use crate::output::age;
 use crate::shell::quote;
+use crate::text::age;
 
 /// An open transaction is reported after this long.
 const LONG_MS: i64 = 10 * 60_000;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::Resource;
+use diagnostics::facts::standing::gather;
+use diagnostics::facts::{Facts, ResourceFacts, http};
 
-use super::standing::gather;
-use super::{Facts, ResourceFacts, http};
 use crate::failure::Failure;
 use crate::options::{self, Connect};
-use crate::{session, status_file};
+use crate::{output, session, status_file};
 
 /// Which cluster is looked at, and for how long.
 #[derive(Clone, Debug, clap::Args)]
@@ -29,7 +29,14 @@ impl LookArgs {
 
     /// What brokers tell by the Kafka protocol.
     pub(crate) fn at_brokers(&self) -> Result<Facts, Failure> {
-        session::run(async { Ok(gather(&session::observer(&self.connect)?, self.watch).await?) })
+        let bar =
+            output::progress(self.watch.as_secs(), "s: sampling throughput and group progress");
+        let on_progress = |elapsed: Duration| bar.set_position(elapsed.as_secs());
+        let facts = session::run(async {
+            Ok(gather(&session::observer(&self.connect)?, self.watch, on_progress).await?)
+        });
+        bar.finish_and_clear();
+        facts
     }
 
     /// All that can be known on this machine: what brokers tell, their metrics, and what is declared here.
@@ -55,10 +62,7 @@ fn add_declared(facts: &mut Facts) {
     files.extend(dirs.filter_map(|dir| status_file::read(&*disk, dir.as_ref()).ok()?));
     let id_of = |resource: &Resource| match resource {
         Resource::Cluster(it) => it.status.as_ref()?.cluster_id.clone(),
-        Resource::Topic(_)
-        | Resource::ConsumerGroup(_)
-        | Resource::User(_)
-        | Resource::Schema(_) => None,
+        _ => None,
     };
     let is_it = |resource: &Resource| id_of(resource).is_some_and(|id| id == facts.cluster_id);
     let file = files.into_iter().find(|file| file.resources.iter().any(is_it));

@@ -2,7 +2,7 @@
 
 use super::{Finding, Urgency};
 use crate::facts::{BrokerFacts, Facts, TopicFacts};
-use crate::output;
+use crate::text;
 
 /// The setting that bounds what a broker stores.
 const LIMIT: &str = "klamm.storage.limit.bytes";
@@ -34,7 +34,7 @@ fn of_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
          {id} more space (`storage.size` in the Cluster, or {LIMIT}), or add brokers and run \
          `klamm cluster balance --apply`"
     );
-    let left = output::bytes(room);
+    let left = text::bytes(room);
     if room < may_store / TENTH || is_volume_full {
         let problem = format!("broker {id} is nearly full: {left} left before it rejects writes");
         return Some(Finding::new(Urgency::Now, "disk-full", problem, remedy));
@@ -49,7 +49,7 @@ fn of_broker(facts: &Facts, id: i32, broker: &BrokerFacts) -> Option<Finding> {
     let problem = format!(
         "broker {id} will be full in {hours:.0} hours at the current rate: {left} left, growing \
          by {} per hour",
-        output::bytes((rate * 3600.0) as i64)
+        text::bytes((rate * 3600.0) as i64)
     );
     Some(Finding::new(urgency, "disk-filling", problem, remedy))
 }

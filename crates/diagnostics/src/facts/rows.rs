@@ -9,82 +9,99 @@ use super::{BrokerFacts, Facts, GroupFacts, PartitionFacts, TopicFacts};
 /// One broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct BrokerRow {
-    pub(crate) id: i32,
-    pub(crate) state: &'static str,
-    pub(crate) controller: bool,
+pub struct BrokerRow {
+    /// The node id.
+    pub id: i32,
+    /// Whether it is up, down or out of service.
+    pub state: &'static str,
+    /// Whether it is the active controller.
+    pub controller: bool,
     /// Partitions that it leads.
-    pub(crate) leaders: usize,
+    pub leaders: usize,
     /// Partitions that it holds.
-    pub(crate) replicas: usize,
+    pub replicas: usize,
     /// Those of them that are in sync.
-    pub(crate) in_sync: usize,
+    pub in_sync: usize,
     /// Records that come to the partitions that it leads.
-    pub(crate) records_in_per_second: Option<f64>,
+    pub records_in_per_second: Option<f64>,
     /// Records of them that groups have read.
-    pub(crate) records_out_per_second: Option<f64>,
+    pub records_out_per_second: Option<f64>,
     /// Bytes of its logs.
-    pub(crate) log_bytes: Option<i64>,
+    pub log_bytes: Option<i64>,
     /// How much of its volume is in use, by whomever.
-    pub(crate) volume_percent: Option<i64>,
+    pub volume_percent: Option<i64>,
 }
 
 /// One topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct TopicRow {
-    pub(crate) name: String,
-    pub(crate) partitions: usize,
-    pub(crate) without_leader: usize,
+pub struct TopicRow {
+    /// The topic name.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The number of partitions without a leader.
+    pub without_leader: usize,
     /// Replicas of all partitions.
-    pub(crate) replicas: usize,
+    pub replicas: usize,
     /// Those of them that are in sync.
-    pub(crate) in_sync: usize,
-    pub(crate) records_in_per_second: Option<f64>,
-    pub(crate) records_out_per_second: Option<f64>,
+    pub in_sync: usize,
+    /// The produce rate, if it was sampled.
+    pub records_in_per_second: Option<f64>,
+    /// The rate at which groups commit its records, if it was sampled.
+    pub records_out_per_second: Option<f64>,
     /// Bytes of all replicas.
-    pub(crate) bytes: i64,
+    pub bytes: i64,
     /// The lag of the group that has most.
-    pub(crate) lag: i64,
+    pub lag: i64,
 }
 
 /// One group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct GroupRow {
-    pub(crate) name: String,
+pub struct GroupRow {
+    /// The group id.
+    pub name: String,
+    /// The group type.
     #[serde(rename = "type")]
-    pub(crate) kind: String,
-    pub(crate) state: String,
-    pub(crate) members: usize,
-    pub(crate) records_out_per_second: Option<f64>,
-    pub(crate) lag: i64,
+    pub kind: String,
+    /// The group state.
+    pub state: String,
+    /// The number of members.
+    pub members: usize,
+    /// The rate at which it commits records, if it was sampled.
+    pub records_out_per_second: Option<f64>,
+    /// The lag over all partitions, in records.
+    pub lag: i64,
     /// How old the oldest record is that it has not read, if somebody tells.
-    pub(crate) behind_ms: Option<i64>,
+    pub behind_ms: Option<i64>,
     /// Where most is left to read.
-    pub(crate) slowest: Option<Slowest>,
+    pub slowest: Option<Slowest>,
 }
 
 /// Where a group is furthest behind.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Slowest {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) lag: i64,
+pub struct Slowest {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The lag in records.
+    pub lag: i64,
     /// What the member that reads it says it is; nobody does if there is none.
-    pub(crate) client_id: Option<String>,
+    pub client_id: Option<String>,
     /// Where it comes from.
-    pub(crate) host: Option<String>,
+    pub host: Option<String>,
 }
 
 /// How many of a hundred are in sync, rounded down.
-pub(crate) fn percent(in_sync: usize, replicas: usize) -> usize {
+pub fn percent(in_sync: usize, replicas: usize) -> usize {
     (in_sync * 100).checked_div(replicas).unwrap_or(100)
 }
 
 /// The brokers, by id.
-pub(crate) fn brokers(facts: &Facts) -> Vec<BrokerRow> {
+pub fn brokers(facts: &Facts) -> Vec<BrokerRow> {
     facts.brokers.iter().map(|(id, broker)| broker_row(facts, *id, broker)).collect()
 }
 
@@ -122,7 +139,7 @@ fn broker_row(facts: &Facts, id: i32, broker: &BrokerFacts) -> BrokerRow {
 }
 
 /// The topics that are not Kafka's own, by name.
-pub(crate) fn topics(facts: &Facts) -> Vec<TopicRow> {
+pub fn topics(facts: &Facts) -> Vec<TopicRow> {
     let reading = reading(facts);
     let shown = facts.topics.iter().filter(|(_, topic)| !topic.is_internal);
     let row = |(name, topic): (&String, &TopicFacts)| {
@@ -172,7 +189,7 @@ fn reading(facts: &Facts) -> BTreeMap<&str, Reading> {
 }
 
 /// The groups, by id.
-pub(crate) fn groups(facts: &Facts) -> Vec<GroupRow> {
+pub fn groups(facts: &Facts) -> Vec<GroupRow> {
     let row = |(name, group): (&String, &GroupFacts)| {
         let mut read = None;
         group.offsets.iter().for_each(|offset| add(&mut read, offset.moved));

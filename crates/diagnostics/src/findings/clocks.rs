@@ -2,7 +2,7 @@
 
 use super::{Finding, Urgency};
 use crate::facts::Facts;
-use crate::output;
+use crate::text;
 
 /// Answers tell whole seconds, and may be a moment old.
 const OFF_MS: i64 = 5_000;
@@ -13,7 +13,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let right = agreed(clocks.iter().map(|(_, ahead)| *ahead).collect());
     let off = clocks.into_iter().filter(|(_, ahead)| (ahead - right).abs() > OFF_MS);
     let finding = |(id, ahead): (i32, i64)| {
-        let by = output::age((ahead - right).abs());
+        let by = text::age((ahead - right).abs());
         let way = if ahead > right { "ahead" } else { "behind" };
         let problem = format!(
             "the clock of broker {id} is {by} {way}, so retention deletes records at the \

@@ -6,7 +6,7 @@ use super::Facts;
 
 impl Facts {
     /// Notes what has come, and who has read, since `before`.
-    pub(crate) fn compare(&mut self, before: &Self) {
+    pub fn compare(&mut self, before: &Self) {
         let watched = self.taken.saturating_sub(before.taken).as_millis();
         self.watched_ms = i64::try_from(watched).unwrap_or(i64::MAX);
         for (name, topic) in &mut self.topics {

@@ -2,7 +2,7 @@
 
 use super::{Finding, Urgency, command, counted, some};
 use crate::facts::{Facts, GroupFacts, OffsetFacts, TopicFacts};
-use crate::output;
+use crate::text;
 
 /// From so many of a hundred on of the time that records are kept, a group is about to lose them.
 const PERCENT_LATE: i64 = 80;
@@ -56,7 +56,7 @@ fn nearly_lost(facts: &Facts, name: &str, group: &GroupFacts) -> Option<Finding>
         format!(
             "in {}, retention will delete records of {topic}-{partition} that group {name} has \
              not consumed",
-            output::age(left)
+            text::age(left)
         ),
         format!(
             "increase retention until the group has caught up: {}",

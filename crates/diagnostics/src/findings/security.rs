@@ -7,7 +7,7 @@ use client::cluster::split_address;
 use super::{Finding, Urgency, some};
 use crate::facts::http::is_loopback;
 use crate::facts::{BrokerFacts, Facts};
-use crate::output::age;
+use crate::text::age;
 
 /// The same period as in the alert `KlammCertificateExpiring`.
 const EXPIRY_WARNING_MS: i64 = 14 * 86_400_000;

@@ -1,0 +1,37 @@
+//! Formats quantities and untrusted text for people.
+
+/// About how long, in the largest unit of which there are two.
+pub fn age(ms: i64) -> String {
+    const UNITS: [(i64, &str); 3] =
+        [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
+    let unit = UNITS.iter().find(|(unit, _)| ms >= 2 * unit);
+    match unit {
+        Some((unit, name)) => format!("{} {name}", ms / unit),
+        None => format!("{} seconds", ms.max(0) / 1000),
+    }
+}
+
+/// Bytes for people: `1.5 MiB`.
+pub fn bytes(count: i64) -> String {
+    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    if count < 1024 {
+        return format!("{count} B");
+    }
+    let mut amount = count as f64 / 1024.0;
+    let mut unit = 0;
+    while amount >= 1024.0 && unit + 1 < UNITS.len() {
+        amount /= 1024.0;
+        unit += 1;
+    }
+    format!("{amount:.1} {}", UNITS[unit])
+}
+
+/// `1 partition`, `2 partitions`.
+pub fn counted(count: usize, noun: &str) -> String {
+    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
+}
+
+/// Replaces control characters with spaces. Clients choose group and client ids, which may contain terminal escapes.
+pub fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
