@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::cache;
-use e2e::process::{Process, until};
-use e2e::server::{free_port, without_our_settings};
+use e2e::launch;
+use e2e::process::Process;
+use e2e::server::free_port;
 use serde_json::{Value, json};
 use wire::produce::request::{PartitionProduceData, TopicProduceData};
 use wire::record::{BatchBuilder, Codec, NewRecord};
@@ -193,7 +194,7 @@ impl Workload {
 
 /// A single broker, which is killed when it is dropped.
 struct Broker {
-    process: Process<()>,
+    process: Process,
     folder: tempfile::TempDir,
     binary: PathBuf,
     address: String,
@@ -202,25 +203,24 @@ struct Broker {
 impl Broker {
     fn start(args: &Args, has_registry: bool) -> Result<Self> {
         let (folder, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
-        let mut command = Command::new(&args.klamm);
-        without_our_settings(&mut command);
-        command
-            .args(["broker", "--set=klamm.http.listener=", "--set=klamm.schema.registry.listener="])
-            .args([
-                format!("--set=listeners=PLAINTEXT://{address}"),
-                format!("--set=log.dirs={}/data", folder.path().display()),
-                format!("--set=klamm.schema.registry.enable={has_registry}"),
-            ]);
-        let broker = Self {
-            process: Process::start("broker", &mut command, |_| None)?,
-            folder,
-            binary: args.klamm.clone(),
-            address,
+        let settings = [
+            "klamm.http.listener=".to_owned(),
+            "klamm.schema.registry.listener=".to_owned(),
+            format!("listeners=PLAINTEXT://{address}"),
+            format!("log.dirs={}/data", folder.path().display()),
+            format!("klamm.schema.registry.enable={has_registry}"),
+        ];
+        let list = || {
+            cache::run(launch::isolated(&args.klamm).args([
+                "topic",
+                "list",
+                "--bootstrap",
+                &address,
+            ]))
         };
-        until("the broker responds", Duration::from_secs(30), || {
-            Ok(cache::run(&mut broker.klamm("topic list")).ok())
-        })?;
-        Ok(broker)
+        let process =
+            launch::start("broker", &mut launch::broker(&args.klamm, settings), || list().is_ok())?;
+        Ok(Self { process, folder, binary: args.klamm.clone(), address })
     }
 
     /// With the level `none`, the registry is off.
@@ -235,8 +235,8 @@ impl Broker {
     }
 
     fn klamm(&self, line: &str) -> Command {
-        let mut command = Command::new(&self.binary);
-        without_our_settings(command.args(line.split(' ')).args(["--bootstrap", &self.address]));
+        let mut command = launch::isolated(&self.binary);
+        command.args(line.split(' ')).args(["--bootstrap", &self.address]);
         command
     }
 

@@ -49,6 +49,7 @@ pub mod judge;
 pub mod kafka;
 pub mod kcat;
 pub mod kube;
+pub mod launch;
 pub mod library;
 pub mod load;
 pub mod monitoring;

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use crate::cache;
 use crate::kafka::{KAFKA_VERSION, Kafka};
+use crate::launch;
 use crate::process::{Process, until};
 use crate::s3::{OWNER, S3Server};
 use crate::story::Venue;
@@ -209,14 +210,7 @@ impl Server {
     /// When it does not answer in time.
     pub fn start_again(&mut self) -> Result<Duration> {
         let begun = Instant::now();
-        let mut process = Process::start("server", &mut self.command(), |_| None)?;
-        let port = self.port;
-        let answered = until("the server answers", READY_LIMIT, || {
-            ensure!(process.is_running()?, "the server ended at once\n{}", process.notes());
-            Ok(answers(port).then_some(()))
-        });
-        answered.with_context(|| process.notes())?;
-        self.process = Some(process);
+        self.process = Some(launch::start("server", &mut self.command(), || answers(self.port))?);
         Ok(begun.elapsed())
     }
 
@@ -323,13 +317,12 @@ impl Server {
     fn command(&self) -> Command {
         match &self.launch {
             Launch::Klamm { binary } => {
-                let mut command = Command::new(binary);
+                let mut command = launch::isolated(binary);
                 command.arg("up").arg("--file").arg(self.resources());
                 command.arg("--data-dir").arg(self.data());
                 let first = format!("127.0.0.1:{}", self.port);
                 command.args(["--listen", &first, "--http", "off"]);
                 command.current_dir(self.folder.path());
-                without_our_settings(&mut command);
                 // Requests cross from shard to shard, on a small machine as well.
                 command.env("KLAMM_SHARDS", "2");
                 command.envs([("AWS_ACCESS_KEY_ID", OWNER.0), ("AWS_SECRET_ACCESS_KEY", OWNER.1)]);
@@ -444,8 +437,7 @@ impl Hand {
     /// # Errors
     /// When it fails.
     pub fn klamm(&self, arguments: &[&str]) -> Result<String> {
-        let mut command = Command::new(&self.binary);
-        without_our_settings(&mut command);
+        let mut command = launch::isolated(&self.binary);
         cache::run(command.args(arguments).args(["--bootstrap", &self.address]))
     }
 
@@ -454,8 +446,7 @@ impl Hand {
     /// # Errors
     /// When that is refused.
     pub fn broker(&self, action: &str, id: u16) -> Result<()> {
-        let mut command = Command::new(&self.binary);
-        without_our_settings(&mut command);
+        let mut command = launch::isolated(&self.binary);
         command.args(["cluster", action, &id.to_string(), "--data-dir"]).arg(&self.data);
         cache::run(&mut command).map(drop)
     }
@@ -467,15 +458,6 @@ impl Hand {
         let brokers = said.as_array().cloned().unwrap_or_default();
         let is_well = |it: &Value| it["state"] == "up" && it["inSyncPercent"] == 100;
         brokers.len() == self.address.split(',').count() && brokers.iter().all(is_well)
-    }
-}
-
-/// Takes this suite's own variables out of the environment: the broker reads `KLAMM_…` as settings.
-pub fn without_our_settings(command: &mut Command) {
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"KLAMM_") {
-            command.env_remove(name);
-        }
     }
 }
 

@@ -16,8 +16,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use e2e::launch;
 use e2e::process::{Process, until};
-use e2e::server::{free_port, klamm_binary, without_our_settings};
+use e2e::server::{free_port, klamm_binary};
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// How long a single command may take, in seconds.
@@ -56,8 +57,7 @@ impl Desk {
     }
 
     fn command_of(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new(program);
-        without_our_settings(&mut command);
+        let mut command = launch::isolated(program);
         command.current_dir(self.folder.path());
         command
     }

@@ -245,13 +245,13 @@ impl Scratch {
     }
 
     fn storm(&self) -> String {
-        self.target.join("debug/storm").display().to_string()
+        self.target.join("debug/simulate").display().to_string()
     }
 
     fn build(&self) -> Result<()> {
         let target = self.target.to_str().context("the cache's path is not text")?;
         let arguments =
-            ["build", "--quiet", "--package", "sim", "--bin", "storm", "--target-dir", target];
+            ["build", "--quiet", "--package", "sim", "--bin", "simulate", "--target-dir", target];
         command(&self.tree, "cargo", &arguments)
     }
 

@@ -1,14 +1,4 @@
-//! Programs of `bench` and `e2e` that measure brokers or harm them: each has a command of its own, which builds Klamm as
-//! it would be run and passes its arguments on. They take long, and most want root or a quiet machine.
-//!
-//! | command | method |
-//! | --- | --- |
-//! | `bench`, `compaction`, `tiers` | `bench/src/compare`, `bench/src/compaction`, `bench/src/tiers` |
-//! | `dashboards` | `e2e/src/monitoring` |
-//! | `failover`, `nemesis`, `power` | `e2e/src/failover`, `e2e/src/nemesis`, `e2e/src/power` |
-//! | `conformance`, `librdkafka` | `e2e/src/bin/conformance` |
-//! | `metrics` | `bench/src/metrics.rs` |
-//! | `partitions` | `e2e/src/cluster/partitions.rs` |
+//! Builds Klamm for release, and runs a program of `bench` or `e2e` against it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

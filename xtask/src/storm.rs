@@ -1,5 +1,5 @@
 //! `cargo xtask simulate`: the storm, built for nothing but speed, for campaigns of thousands of seeds. For a few,
-//! `cargo run -p sim --bin storm` is sooner done.
+//! `cargo run -p sim --bin simulate` is sooner done.
 //!
 //! ```text
 //! built so that it counts its branches ─► some seeds ─► profile ─► built by that profile ─► the campaign
@@ -22,11 +22,11 @@ const TRAINING: [&str; 4] = ["--brokers", "3", "--seeds", "0..16"];
 /// Builds the storm, and passes the arguments on.
 pub(crate) fn run(root: &Path, passed: &Passed) -> Result<()> {
     if passed.only_tells() {
-        return programs::harm(root, "storm", passed);
+        return programs::harm(root, "simulate", passed);
     }
     let (cache, rustc) = (programs::cache()?, Rustc::ask(root)?);
-    let build = |flags: &str| build(root, &cache.join("storm"), &rustc.host, flags);
-    let profile = cache.join("storm.profdata");
+    let build = |flags: &str| build(root, &cache.join("simulate"), &rustc.host, flags);
+    let profile = cache.join("simulate.profdata");
     if !profile.exists() {
         match rustc.profdata() {
             Some(profdata) => {
@@ -56,7 +56,7 @@ pub(crate) fn run(root: &Path, passed: &Passed) -> Result<()> {
 fn build(root: &Path, target: &Path, host: &str, flags: &str) -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
     // With `--target`, macros and build scripts are not given the flags.
-    cargo.args(["build", "--release", "-p", "sim", "--bin", "storm", "--target", host]);
+    cargo.args(["build", "--release", "-p", "sim", "--bin", "simulate", "--target", host]);
     cargo.env("CARGO_TARGET_DIR", target).current_dir(root);
     cargo.env("CARGO_PROFILE_RELEASE_LTO", "fat");
     cargo.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
@@ -65,7 +65,7 @@ fn build(root: &Path, target: &Path, host: &str, flags: &str) -> Result<PathBuf>
     let flags = ["-Ctarget-cpu=native", flags].join("\x1f");
     cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.trim_end_matches('\x1f'));
     succeed(&mut cargo)?;
-    Ok(target.join(host).join("release/storm"))
+    Ok(target.join(host).join("release/simulate"))
 }
 
 /// Has the program that counts its branches leave them in the folder `counts`, and nothing else there.

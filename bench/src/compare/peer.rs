@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use e2e::kafka::Kafka;
+use e2e::launch;
 use e2e::process::around;
 
 use super::cgroup::MemoryGroup;
@@ -42,15 +43,12 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn klamm(binary: &Path, folder: &Path, memory: u64) -> Result<Self> {
         let address = free_address()?;
-        let mut command = Command::new(binary);
-        command.arg("broker");
-        for setting in [
+        let settings = [
             format!("listeners=PLAINTEXT://{address}"),
             format!("log.dirs={}", folder.join("data").display()),
             format!("klamm.http.listener={}", free_address()?),
-        ] {
-            command.arg("--set").arg(setting);
-        }
+        ];
+        let command = launch::broker(binary, settings);
         Self::new("klamm", address, folder, &command, memory)
     }
 

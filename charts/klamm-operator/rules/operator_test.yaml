@@ -1,4 +1,4 @@
-# `promtool test rules operator_test.yaml`; `cargo xtask dashboards` does so too.
+# `promtool test rules operator_test.yaml`; `cargo xtask check dashboards` does so too.
 rule_files: [operator.yaml]
 evaluation_interval: 1m
 tests:

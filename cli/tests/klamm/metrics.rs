@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use operator::platform::kubernetes;
+use operator::kubernetes;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test writes a file of the repository")]

@@ -44,16 +44,15 @@ impl From<Output> for Said {
     }
 }
 
-/// `klamm` in `dir`, without the environment's settings. `KLAMM_BIN` selects another build.
+/// The binary under test. `KLAMM_BIN` selects another build.
+pub(crate) fn binary() -> std::ffi::OsString {
+    std::env::var_os("KLAMM_BIN").unwrap_or(env!("CARGO_BIN_EXE_klamm").into())
+}
+
+/// `klamm`, run in `dir`.
 pub(crate) fn klamm(dir: &Path) -> Command {
-    let mut command =
-        Command::new(std::env::var_os("KLAMM_BIN").unwrap_or(env!("CARGO_BIN_EXE_klamm").into()));
+    let mut command = e2e::launch::isolated(binary());
     command.current_dir(dir);
-    for (name, _) in std::env::vars()
-        .filter(|(name, _)| name.starts_with("KLAMM_") || name.starts_with("KAFKA_"))
-    {
-        command.env_remove(name);
-    }
     command
 }
 

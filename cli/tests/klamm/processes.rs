@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 
 use serde_json::Value;
 
-use crate::process::{Ports, Shell, eventually, klamm};
+use crate::process::{Ports, Shell, binary, eventually, klamm};
 
 /// Three processes of `klamm broker`, as on three machines.
 pub(crate) struct Processes {
@@ -55,9 +55,7 @@ impl Processes {
 
     pub(crate) fn start_one(&mut self, id: u16) {
         let voters: Vec<_> = (1..=3).map(|id| format!("{id}@{}", self.address(id))).collect();
-        let mut command = klamm(self.dir.path());
-        command.arg("broker").env("KLAMM_LOG", "warn");
-        for setting in [
+        let settings = [
             format!("node.id={id}"),
             format!("log.dirs=data-{id}"),
             format!("listeners=PLAINTEXT://{}", self.address(id)),
@@ -65,9 +63,9 @@ impl Processes {
             "klamm.cluster.id=AAAAAAAAAAAAAAAAAAAAAQ".to_owned(),
             "klamm.http.listener=".to_owned(),
             "offsets.topic.num.partitions=3".to_owned(),
-        ] {
-            command.args(["--set", &setting]);
-        }
+        ];
+        let mut command = e2e::launch::broker(binary(), settings);
+        command.current_dir(self.dir.path()).env("KLAMM_LOG", "warn");
         self.children.insert(id, command.spawn().expect("klamm starts"));
     }
 }

@@ -1,4 +1,4 @@
-//! What dashboards and alerts ask, of three brokers under load: `cargo xtask dashboards`.
+//! What dashboards and alerts ask, of three brokers under load: `cargo xtask check dashboards`.
 
 #![allow(
     clippy::print_stdout,
@@ -19,7 +19,7 @@ use e2e::monitoring::{self, mishaps};
 /// Ask a real Prometheus, which watches three brokers under load, all that dashboards and alerts ask; draw it. The
 /// first time, Prometheus is built, which takes some minutes.
 #[derive(Parser)]
-#[command(name = "cargo xtask dashboards")]
+#[command(name = "cargo xtask check dashboards")]
 struct Args {
     /// For how many seconds brokers are watched.
     #[arg(long, default_value_t = 90)]

@@ -1,4 +1,4 @@
-//! Failover trials, many of them: `cargo xtask failover`.
+//! Failover trials, many of them: `cargo xtask check failover`.
 
 #![allow(
     clippy::print_stdout,
@@ -24,7 +24,7 @@ use e2e::server::klamm_binary;
 
 /// Harm one broker of three under load, again and again, and print how long acknowledgements paused.
 #[derive(Parser)]
-#[command(name = "cargo xtask failover")]
+#[command(name = "cargo xtask check failover")]
 struct Args {
     /// How many trials of each kind and product there shall be in the end.
     #[arg(long, default_value_t = 20)]

@@ -1,4 +1,4 @@
-//! `cargo xtask groups`: real clients and Kafka's tools with the consumer group protocol (KIP-848).
+//! `cargo xtask check groups`: real clients and Kafka's tools with the consumer group protocol (KIP-848).
 
 #![allow(
     clippy::print_stdout,
@@ -28,7 +28,7 @@ const PARTITIONS: i32 = 6;
 
 /// Run the order story with the consumer protocol, and convert a live group to it and back.
 #[derive(Parser)]
-#[command(name = "cargo xtask groups")]
+#[command(name = "cargo xtask check groups")]
 struct Args {
     /// Scenarios to run. Defaults to all.
     #[arg(value_parser = ["franz-go", "python", "java", "conversion"])]

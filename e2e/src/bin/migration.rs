@@ -1,4 +1,4 @@
-//! Follows `docs/operations/migrate-from-strimzi.md` from Apache Kafka to three brokers: `cargo xtask migration`.
+//! Follows `docs/operations/migrate-from-strimzi.md` from Apache Kafka to three brokers: `cargo xtask check migration`.
 
 #![allow(
     clippy::print_stdout,
@@ -28,7 +28,7 @@ const DELETED: u64 = 500;
 
 /// Migrate a topic and two groups from Apache Kafka with MirrorMaker 2, under load. Needs Java, Maven and kcat.
 #[derive(Parser)]
-#[command(name = "cargo xtask migration")]
+#[command(name = "cargo xtask check migration")]
 struct Args {}
 
 fn main() -> Result<()> {

@@ -1,4 +1,4 @@
-//! Runs of the nemesis, many of them: `cargo xtask nemesis`.
+//! Runs of the nemesis, many of them: `cargo xtask check nemesis`.
 
 #![allow(
     clippy::print_stdout,
@@ -35,7 +35,7 @@ const FULL_MS_MIN: u64 = 5000;
 
 /// Harm three brokers while clients send and read, heal them, and judge what the clients saw.
 #[derive(Parser)]
-#[command(name = "cargo xtask nemesis")]
+#[command(name = "cargo xtask check nemesis")]
 struct Args {
     /// How many runs there shall be in the end; each has a seed, from the first on.
     #[arg(long, default_value_t = 1)]

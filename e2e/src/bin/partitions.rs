@@ -1,4 +1,4 @@
-//! Thousands of partitions on three brokers: `cargo xtask partitions`.
+//! Thousands of partitions on three brokers: `cargo xtask check partitions`.
 
 #![allow(
     clippy::print_stdout,
@@ -19,7 +19,7 @@ use e2e::kafka::Kafka;
 /// Create thousands of partitions on three brokers, kill one and start it again; print how long it takes until all
 /// is well, and the memory.
 #[derive(Parser)]
-#[command(name = "cargo xtask partitions")]
+#[command(name = "cargo xtask check partitions")]
 struct Args {
     /// How many partitions, in thousands that are topics.
     #[arg(long, default_value_t = 10_000)]

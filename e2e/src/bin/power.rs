@@ -1,4 +1,4 @@
-//! All brokers killed at once, with and without a loss of power: `cargo xtask power`.
+//! All brokers killed at once, with and without a loss of power: `cargo xtask check power`.
 
 #![allow(
     clippy::print_stdout,
@@ -25,7 +25,7 @@ const FOLDER: &str = "KLAMM_E2E_FOLDER";
 
 /// Kill all brokers at once under load, again and again; their machines may lose power with them.
 #[derive(Parser)]
-#[command(name = "cargo xtask power")]
+#[command(name = "cargo xtask check power")]
 struct Args {
     /// What is lost: `processes` alone, the power of all machines (topics are synced), or of one; `unnoticed` is
     /// one that keeps its boot id, which must be caught.

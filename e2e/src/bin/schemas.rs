@@ -5,8 +5,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
+use e2e::launch;
 use e2e::library;
-use e2e::server::{free_port, klamm_binary, without_our_settings};
+use e2e::server::{free_port, klamm_binary};
 
 const PARTS: [&str; 4] = ["serializers", "roundtrip", "kills", "verdicts"];
 
@@ -28,8 +29,8 @@ fn main() -> Result<()> {
     let Args { parts, seed, seeds } = Args::parse();
     for part in parts {
         let words = library::python(&root.join("clients/schemas"), &format!("{part}.py"))?;
-        let mut script = Command::new(&words[0]);
-        without_our_settings(script.arg(&words[1]).env("no_proxy", "127.0.0.1"));
+        let mut script = launch::isolated(&words[0]);
+        script.arg(&words[1]).env("no_proxy", "127.0.0.1");
         if part == "verdicts" {
             let tables = root.join("../crates/schemas/tests/schemas");
             let mut java = Command::new("java");

@@ -1,4 +1,4 @@
-//! `cargo xtask seaweedfs`: tiering and a restore on a second real S3 server, with and without versioning.
+//! `cargo xtask check seaweedfs`: tiering and a restore on a second real S3 server, with and without versioning.
 
 #![allow(
     clippy::print_stdout,
@@ -24,7 +24,7 @@ const RECORDS: u64 = 20_000;
 
 /// Tier a topic to SeaweedFS, delete the broker's disk, and restore the topic. Needs `weed` and `curl`.
 #[derive(Parser)]
-#[command(name = "cargo xtask seaweedfs")]
+#[command(name = "cargo xtask check seaweedfs")]
 struct Args;
 
 fn main() -> Result<()> {

@@ -28,9 +28,10 @@ use wire::{
 
 use crate::ask::{ask, get};
 use crate::cache;
+use crate::launch;
 use crate::network::{CLIENTS, Network};
 use crate::process::{Process, around, until};
-use crate::server::{free_port, without_our_settings};
+use crate::server::free_port;
 
 pub use product::Product;
 
@@ -274,8 +275,7 @@ impl Cluster {
     /// When the brokers are Kafka's.
     pub fn command(&self, words: &str) -> Result<Command> {
         let Product::Klamm(binary) = &self.product else { bail!("Kafka has no klamm") };
-        let mut command = Command::new(binary);
-        without_our_settings(&mut command);
+        let mut command = launch::isolated(binary);
         command.args(words.split_whitespace()).env("KLAMM_BOOTSTRAP", self.bootstrap());
         Ok(command)
     }

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::Seat;
 use crate::kafka::Kafka;
-use crate::server::{klamm_binary, without_our_settings};
+use crate::launch;
+use crate::server::klamm_binary;
 
 /// 22 characters of URL-safe base64, as both want it.
 const CLUSTER_ID: &str = "ZTJlLWNsdXN0ZXItb2YtMw";
@@ -69,9 +70,6 @@ impl Product {
     ) -> Result<Command> {
         match self {
             Self::Klamm(binary) => {
-                let mut command = Command::new(binary);
-                without_our_settings(&mut command);
-                command.env("KLAMM_LOG", "info").env("RUST_BACKTRACE", "0").arg("broker");
                 let voters = voters(seats, |seat| seat.address.port());
                 let own = [
                     format!("node.id={}", seat.id),
@@ -86,9 +84,8 @@ impl Product {
                 let boot_id = seat.machine.boot_id.iter();
                 let boot_id = boot_id.map(|at| format!("klamm.boot.id.path={}", at.display()));
                 let own: Vec<String> = own.into_iter().chain(boot_id).collect();
-                for setting in own.iter().chain(settings) {
-                    command.args(["--set", setting]);
-                }
+                let mut command = launch::broker(binary, own.iter().chain(settings));
+                command.env("KLAMM_LOG", "info");
                 Ok(command)
             }
             Self::Kafka(tools) => {

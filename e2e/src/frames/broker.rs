@@ -11,8 +11,9 @@ use wire::create_topics::request::CreatableTopic;
 use wire::{ApiKey, CreateTopicsRequest, Request, Str, Uuid};
 
 use crate::ask::{ask, get};
+use crate::launch;
 use crate::process::{memory, until};
-use crate::server::{free_port, klamm_binary, without_our_settings};
+use crate::server::{free_port, klamm_binary};
 
 /// How long it may take to start, and to stop.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -43,10 +44,6 @@ impl Broker {
         let folder = tempfile::Builder::new().prefix("klamm-e2e-").tempdir()?;
         let (port, http) = (free_port()?, free_port()?);
         let log = File::create(folder.path().join("broker.log"))?;
-        let mut command = Command::new(klamm_binary()?);
-        without_our_settings(&mut command);
-        // A line for every connection that ends would be all that the log says.
-        command.env("KLAMM_LOG", "warn,audit=info").env("RUST_BACKTRACE", "0").arg("broker");
         let address = |port: u16| format!("127.0.0.1:{port}");
         let own = [
             format!("log.dirs={}", folder.path().join("data").display()),
@@ -54,9 +51,12 @@ impl Broker {
             format!("advertised.listeners=PLAINTEXT://{}", address(advertised.unwrap_or(port))),
             format!("klamm.http.listener={}", address(http)),
         ];
-        for setting in own.iter().map(String::as_str).chain(settings.iter().copied()) {
-            command.args(["--set", setting]);
-        }
+        let mut command = launch::broker(
+            klamm_binary()?,
+            own.iter().map(String::as_str).chain(settings.iter().copied()),
+        );
+        // At the default level, the log would have a line for each closed connection.
+        command.env("KLAMM_LOG", "warn,audit=info");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().with_context(|| format!("running {command:?}"))?;
         let mut broker = Self { folder, child, port, http };

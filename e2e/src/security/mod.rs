@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use tempfile::TempDir;
 
 pub use credentials::{PASSWORD, write_credentials};
 
-use crate::process::{Process, until};
-use crate::server::{free_port, without_our_settings};
+use crate::launch;
+use crate::process::Process;
+use crate::server::free_port;
 use crate::{ask, cache, forwarder, monitoring};
 
 /// The setting that enables ACLs.
@@ -78,11 +79,8 @@ impl SecuredBroker {
         std::fs::write(dir.path().join("server.properties"), settings)?;
         let binary = std::path::absolute(binary)?;
         let mut command = command(&binary, dir.path(), "broker --config server.properties");
-        let mut process = Process::start("broker", &mut command, |_| None)?;
-        until("the broker is ready", TIMEOUT, || {
-            ensure!(process.is_running()?, "the broker exited\n{}", process.notes());
-            Ok(ask::get(http, "/readyz", TIMEOUT).ok())
-        })?;
+        let process =
+            launch::start("broker", &mut command, || ask::get(http, "/readyz", TIMEOUT).is_ok())?;
         let broker =
             Self { process, admin, mtls, sasl, reauth, reauth_connections, http, binary, dir };
         broker.administer("user create alice --password-file password")?;
@@ -127,8 +125,7 @@ impl SecuredBroker {
 }
 
 fn command(binary: &Path, dir: &Path, line: &str) -> Command {
-    let mut command = Command::new(binary);
-    without_our_settings(&mut command);
+    let mut command = launch::isolated(binary);
     command.args(line.split_whitespace()).current_dir(dir).env("XDG_CONFIG_HOME", dir);
     command
 }

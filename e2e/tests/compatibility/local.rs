@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use e2e::cache;
+use e2e::launch;
 use e2e::process::{Process, until};
-use e2e::server::{klamm_binary, without_our_settings};
+use e2e::server::klamm_binary;
 
 use super::{RELEASES, pack, recorded_checkout, unpack};
 
@@ -51,8 +52,7 @@ fn manifest(rotation: &str) -> String {
 }
 
 fn klamm(dir: &Path) -> Result<Command> {
-    let mut command = Command::new(klamm_binary()?);
-    without_our_settings(&mut command);
+    let mut command = launch::isolated(klamm_binary()?);
     command.current_dir(dir);
     Ok(command)
 }

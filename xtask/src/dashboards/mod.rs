@@ -1,5 +1,5 @@
-//! The dashboards of the chart, made from the tables here: `KLAMM_UPDATE=1 cargo test -p xtask dashboards`.
-//! `cargo xtask dashboards` asks a real Prometheus what they ask.
+//! The dashboards of the chart, made from the tables here: `KLAMM_UPDATE=1 cargo test -p xtask check dashboards`.
+//! `cargo xtask check dashboards` asks a real Prometheus what they ask.
 
 mod cluster;
 mod operator;

@@ -36,7 +36,7 @@ fn the_dashboards_are_fresh() {
             std::fs::write(&path, &wanted).expect("the repository is writable");
         }
         let found = std::fs::read_to_string(&path).unwrap_or_default();
-        let hint = "KLAMM_UPDATE=1 cargo test -p xtask dashboards";
+        let hint = "KLAMM_UPDATE=1 cargo test -p xtask check dashboards";
         assert!(found == wanted, "{file} is stale; hint: {hint}");
     }
 }

@@ -103,10 +103,10 @@ impl<'a> Jobs<'a> {
         let arguments =
             ["--jobs", "2", "--brokers", &brokers.to_string(), "--seeds", &format!("0..{seeds}")];
         self.job(
-            "storm",
+            "simulate",
             &arguments[2..].join(" "),
             Load::Background,
-            self.binaries.join("storm"),
+            self.binaries.join("simulate"),
             &arguments,
         )
     }

@@ -27,7 +27,7 @@ const STAGES: [&str; 10] = [
     "build",
     "lint",
     "unit",
-    "storm",
+    "simulate",
     "clients",
     "kubernetes",
 ];
@@ -68,7 +68,7 @@ pub(crate) fn run(root: &Path, args: &Args) -> Result<()> {
     let _testbed = has_testbed.then(|| crate::e2e::build_testbed_beside(root)).transpose()?;
     run(jobs.source_checks(), &mut report);
     let mut queue = vec![jobs.clippy()];
-    if ["build", "unit", "storm", "clients", "kubernetes"].into_iter().any(wants) {
+    if ["build", "unit", "simulate", "clients", "kubernetes"].into_iter().any(wants) {
         let started = Instant::now();
         let built = jobs.build().map(|tests| {
             queue.extend(tests);

@@ -1,4 +1,4 @@
-//! Compatibility verdicts in both directions. `cargo xtask schemas` checks the tables against their sources.
+//! Compatibility verdicts in both directions. `cargo xtask check schemas` checks the tables against their sources.
 
 use schemas::{Format, Schema};
 

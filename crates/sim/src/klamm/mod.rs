@@ -403,7 +403,7 @@ fn settings(
     .into();
     if bucket::is_used(seed) {
         let of_bucket = [
-            ("klamm.tier.bucket", "s3://storm"),
+            ("klamm.tier.bucket", "s3://simulate"),
             ("klamm.tier.grace.ms", bucket::GRACE_MS),
             // How often it is looked what may go from there.
             ("log.retention.check.interval.ms", "5000"),

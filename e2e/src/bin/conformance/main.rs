@@ -1,4 +1,4 @@
-//! `cargo xtask conformance`: the test suites of client libraries, run against one broker.
+//! `cargo xtask check conformance`: the test suites of client libraries, run against one broker.
 //!
 //! The suites expect `localhost:9092`, so the run has a network namespace of its own.
 
@@ -21,7 +21,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use e2e::cluster::{Cluster, Product, Spec};
 use e2e::kafka::Kafka;
-use e2e::process::{Process, until};
+use e2e::launch;
+use e2e::process::Process;
 use e2e::room::{self, Room};
 use e2e::{ask, cache, server};
 
@@ -53,7 +54,7 @@ log.cleaner.backoff.ms=1000
 
 /// Run the test suites of kafka-go and librdkafka. The first run downloads and builds them.
 #[derive(Parser)]
-#[command(name = "cargo xtask conformance")]
+#[command(name = "cargo xtask check conformance")]
 struct Args {
     /// Only these suites (kafka-go, librdkafka, librdkafka-consumer) or tests (TestConn, 0077).
     only: Vec<String>,
@@ -136,8 +137,7 @@ fn start_cluster(suite: &Suite, is_kafka: bool) -> Result<Cluster> {
 fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) -> Result<Process> {
     let file = dir.join("server.properties");
     fs::write(&file, format!("{SETTINGS}{}\nlog.dirs={}/data\n", suite.settings(), dir.display()))?;
-    let mut command = Command::new(if kafka.is_some() { Path::new("java") } else { klamm });
-    server::without_our_settings(&mut command);
+    let mut command = if kafka.is_some() { Command::new("java") } else { launch::isolated(klamm) };
     match kafka {
         Some(kafka) => {
             let format = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", &file.to_string_lossy()];
@@ -146,17 +146,14 @@ fn start_broker(suite: &Suite, kafka: Option<&Kafka>, klamm: &Path, dir: &Path) 
         }
         None => command.args(["broker", "--config"]),
     };
-    let mut broker = Process::start("broker", command.arg(file), |_| None)?;
     let find = wire::FindCoordinatorRequest {
         coordinator_keys: vec!["ready".into()],
         ..Default::default()
     };
-    until("the broker coordinates groups", Duration::from_secs(120), || {
-        ensure!(broker.is_running()?, "the broker exited\n{}", broker.notes());
-        let answer = ask::ask(([127, 0, 0, 1], 9092).into(), &find, Duration::from_secs(5));
-        Ok(answer.ok().filter(|answer| answer.coordinators.iter().all(|it| it.error_code == 0)))
-    })?;
-    Ok(broker)
+    launch::start("broker", command.arg(file), || {
+        let response = ask::ask(([127, 0, 0, 1], 9092).into(), &find, Duration::from_secs(5));
+        response.is_ok_and(|response| response.coordinators.iter().all(|it| it.error_code == 0))
+    })
 }
 
 /// Runs each test in a process of its own, so that one that crashes ends no other.

@@ -1,4 +1,4 @@
-//! `cargo xtask exactly-once`: real clients and the programs in `examples/`, while brokers and workers are killed.
+//! `cargo xtask check exactly-once`: real clients and the programs in `examples/`, while brokers and workers are killed.
 
 #![allow(
     clippy::print_stdout,
@@ -19,7 +19,7 @@ use clap::{Parser, ValueEnum};
 
 /// Check the output of transactional applications on three brokers. The first run downloads the engines.
 #[derive(Parser)]
-#[command(name = "cargo xtask exactly-once")]
+#[command(name = "cargo xtask check exactly-once")]
 struct Args {
     /// Scenarios to run. Defaults to all.
     scenarios: Vec<Scenario>,

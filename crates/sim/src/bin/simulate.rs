@@ -219,7 +219,7 @@ fn report(trials: &[Trial], args: &Args) -> Result<()> {
     for seed in &totals.broken {
         let workload = format!(" --workload {:?}", args.workload).to_lowercase();
         let options = format!("--brokers {}{workload} --seed {seed}", args.brokers);
-        println!("see it again: cargo run -p sim --bin storm -- {options} --trace");
+        println!("see it again: cargo run -p sim --bin simulate -- {options} --trace");
     }
     if let Some(property) = &args.until {
         let caught = trials.iter().filter(|trial| trial.breaks(property)).map(|trial| trial.seed);
