@@ -2,8 +2,8 @@
 
 use crds::Kind;
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::api::{Api, ListParams};
 use kube::Client;
+use kube::api::{Api, ListParams};
 use world::World;
 use world::clock::LocalFuture;
 

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crds::Resource;
-use kube::runtime::events::{Event as Kubernetes, EventType, Recorder, Reporter};
 use kube::Client;
+use kube::runtime::events::{Event as Kubernetes, EventType, Recorder, Reporter};
 use world::Clock;
 
 use super::Event;

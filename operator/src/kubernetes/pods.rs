@@ -74,7 +74,9 @@ pub(super) fn known(cluster: &Cluster, cache: &Cache) -> Known {
 fn client_ports(set: &Value) -> impl Iterator<Item = String> {
     let ports = broker_of(&set["spec"]["template"]["spec"]["containers"])["ports"].as_array();
     let names = ports.into_iter().flatten().filter_map(|port| port["name"].as_str());
-    names.filter(|name| !["internal", "forward", "http"].contains(name)).map(str::to_owned)
+    names
+        .filter(|name| !["internal", "forward", "http", "schema-registry"].contains(name))
+        .map(str::to_owned)
 }
 
 /// Whether there is neither a StatefulSet nor a pod that stays.

@@ -37,6 +37,21 @@ fn a_new_listener_without_an_address_holds_up_no_other_change() {
 }
 
 #[test]
+fn a_new_listener_without_an_address_holds_up_no_change_beside_a_registry() {
+    run(async |mut bench| {
+        bench.declare(&with(json!({ "schemaRegistry": {} })));
+        bench.settle().await;
+        assert!(template(&bench).to_string().contains("schema-registry"));
+        let far = json!({ "name": "far", "port": 9094, "type": "LoadBalancer" });
+        let listeners = json!([{ "name": "client", "port": 9092 }, far]);
+        let spec = json!({ "schemaRegistry": {}, "listeners": listeners, "image": "klamm:2" });
+        bench.declare(&with(spec));
+        bench.settle().await;
+        assert_eq!(template(&bench)["containers"][0]["image"], "klamm:2");
+    });
+}
+
+#[test]
 fn declared_addresses_need_no_load_balancer_status() {
     run(async |mut bench| {
         let far = json!({
