@@ -264,10 +264,11 @@ proptest! {
         prop_assert_eq!(tier(crc ^ 1).read(&object), Err(DecodeTierError::Checksum));
         // Somebody who knows how to make a checksum.
         let forged = |mut object: Vec<u8>| {
-            let crc = wire::record::batch::crc32c(&object[6..]);
-            object[..2].copy_from_slice(&[0, 1]);
-            object[2..6].copy_from_slice(&crc.to_be_bytes());
+object[4..6].copy_from_slice(&[0, 1]);
+let crc = wire::record::batch::crc32c(&object[4..]);
+object[..4].copy_from_slice(&crc.to_be_bytes());
             let read = tier(crc).read(&object);
+assert_ne!(read, Err(DecodeTierError::Checksum));
             if let Ok(manifest) = &read {
                 // Whatever it says can be worked with.
                 let _ = (manifest.end(), manifest.log_bytes(), manifest.find(5));
