@@ -134,7 +134,7 @@ fn loses_a_machine(stage: &Stage<'_>, person: &Person<'_>) -> Result<()> {
     let (pod, number) = victim(stage)?;
     let node = format!("n{number}");
     stage.site().harm(&["node", &number, "cut"])?;
-    let moved = person.follows("lose-a-node.md", &[("NODE", &node)]).and_then(|()| {
+    let moved = person.follows("node-failure.md", &[("NODE", &node)]).and_then(|()| {
         super::super::stage::until("its broker runs elsewhere", READY * 2, || {
             Ok(machines(stage)?.get(&pod).filter(|it| **it != number).map(drop))
         })?;

@@ -45,7 +45,7 @@ pub(super) fn run(stage: &mut Stage<'_>) -> Result<()> {
     let mut writer = historian(stage, LEDGER)?.send(SENDING)?;
     sleep(NOTED);
     // All disks go, with all that is on them.
-    Person::new(stage)?.follows("restore-from-a-bucket.md", &[])?;
+    Person::new(stage)?.follows("restore.md", &[])?;
     writer.kill()?;
     writer.wait(READ)?;
     let written = said(&writer);
